@@ -1,9 +1,15 @@
 """The steps in docs/reference/swarm.md let somebody who has lost hosts or the keys erase a cluster."""
 
+import os
+import re
+import shutil
+import subprocess
+
 import pytest
 
 from tests.hosts.lab import Lab
 from tests.support.waiting import until
+from votesync_cli.cluster.engines.swarm.engine import SwarmEngine
 
 pytestmark = [pytest.mark.xdist_group("hosts"), pytest.mark.long]
 
@@ -48,6 +54,42 @@ def test_a_directory_without_the_keys_erases_a_cluster_only_after_taking_it_over
     assert other.votesync("file", "--messages") == "saved\n"
 
 
+@pytest.mark.parametrize("steps", [["down"], ["down", "up --fresh"]], ids=["down", "up --fresh"])
+def test_a_checkout_without_the_keys_gets_the_old_file_with_the_printed_command(three, lab, tmp_path, steps):
+    start(lab, 1)
+    checkout = Lab(three, tmp_path / "checkout", lab.directory.name)
+    shutil.copy(lab.directory / "compose.yml", checkout.directory)
+    *_, said = (checkout.run(*command.split(), *ON_SWARM).stderr for command in steps)
+    ((host, command),) = re.findall(r"(?m)^On \S+-(\d): `(.+)`$", said)
+    subprocess.run(
+        command, shell=True, cwd=checkout.directory, env=os.environ | {"DOCKER_HOST": three.engine(host)}, check=True
+    )
+    (copy,) = checkout.directory.glob("*.txt")
+    assert "saved" in copy.read_text()
+    checkout.run("down", *ON_SWARM)
+
+
+def test_up_succeeds_if_the_managers_lose_their_majority_just_after_the_start(three, lab, monkeypatch):
+    record_start = SwarmEngine.record_start
+
+    def crash_first(*arguments, **keywords):
+        for host in (2, 3):
+            three.run("crash", host)
+        record_start(*arguments, **keywords)
+
+    monkeypatch.setattr(SwarmEngine, "record_start", crash_first)
+    try:
+        done = lab.run("up", *ON_SWARM, "--nodes", "1", "--clients", "0")
+        lab.votesync("send", "without managers")
+    finally:
+        for host in (2, 3):
+            three.run("boot", host)
+    assert "has not recorded its start" in done.stderr
+    assert "led by node 0" in done.stdout
+    monkeypatch.undo()
+    until(lambda: lab.run("up", code=None).returncode == 0, "the managers answer")
+
+
 @pytest.mark.parametrize("steps", [["down --no-keep"], ["down", "up --no-wait"]], ids=["not kept", "starting"])
 def test_the_owner_erases_its_cluster(lab, steps):
     start(lab, 1)
@@ -65,7 +107,8 @@ def test_a_backup_from_before_a_recovery_erases_the_cluster_only_after_up(lab):
     lab.votesync("up")
     lab.votesync("send", "later")
     assert "recovered in another directory" in older.fail("down", "-v", *ON_SWARM)
-    older.votesync("up")
+    assert f"is now run from {lab.directory}. Use that directory." in older.votesync("status")
+    assert "has taken the cluster over" in older.run("up").stderr
     older.votesync("down", "-v")
     assert older.votesync("file", "--messages") == "saved\nlater\n"
 

@@ -56,7 +56,7 @@ def down(
     if project.services and project.output.exists():
         text += f" {project.declared_name or project.output.relative_to(project.shared_dir.parent)} was kept."
         if volumes:
-            text += f" {_describe_remaining_data(project)}"
+            text += f" {_describe_remaining_data(project, result)}"
     if keeps_data:
         text += f" The nodes' data was kept, because only a usable {project.file.name} says what belongs to it."
     if result.other_containers:
@@ -74,18 +74,19 @@ def _describe_outcome(project: ComposeProject, result: RemovalResult, *, keeps_d
     data_dirs = [node.data_dir for node in project.nodes if node.data_dir]
     has_removed_data = any(Path(path).is_relative_to(data_dir) for path in result.others for data_dir in data_dirs)
     if has_removed_data or result.has_discarded_remote_journals:
-        return f"removed the {project.node_kind.data_name}"
+        return f"{'gave up' if result.has_left_remote_data else 'removed'} the {project.node_kind.data_name}"
     return "removed nothing" if result.other_containers or keeps_data else "nothing to remove"
 
 
-def _describe_remaining_data(project: ComposeProject) -> str:
+def _describe_remaining_data(project: ComposeProject, result: RemovalResult) -> str:
     """Return a sentence about what is left of the nodes' data after `down -v`, and about how to go on with the file."""
     has_data = not all(map(journals.is_fresh, project.nodes))
     start_over = format_command("up --fresh")
     if project.node_kind.is_built_in:
         if has_data:
             return "Journals that lie outside of .votesync were kept too."
-        return f"The journals are gone: continue it with {format_command('recover')}, or start again with {start_over}."
+        fate = "No node will use the old journals" if result.has_left_remote_data else "The journals are gone"
+        return f"{fate}: continue it with {format_command('recover')}, or start again with {start_over}."
     if has_data:
         return "The nodes' data that lies outside of .votesync, or that another service mounts, was kept too."
     if journals.find_lost_journals(project):

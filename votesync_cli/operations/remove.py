@@ -38,6 +38,7 @@ class RemovalResult:
     run: store.Run | None
     other_containers: Sequence[str] = ()
     has_discarded_remote_journals: bool = False
+    has_left_remote_data: bool = False  # in volumes that no service will use again
 
 
 def remove_project(
@@ -79,9 +80,9 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
         separate_runs(project)
         run = recorder.finish_run(engine, project, services)
         report_activity("")
-    if volumes and engine.hosts:
-        for line in engine.hosts.discard_remote_data(project):
-            print_progress(line)
+    left_on_hosts = engine.hosts.discard_remote_data(project) if volumes and engine.hosts else ()
+    for line in left_on_hosts:
+        print_progress(line)
     change_in_parallel(
         services,
         lambda service: engine.remove(project, service.service),
@@ -100,7 +101,8 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
         recorder.drop_run(project, engine.name)
         release_spare_copy(project)
     other_containers = engine.containers.list_other_containers(project) if engine.containers and not project.services else ()
-    return RemovalResult([service.service for service in services], others, run, other_containers, discards_hosts)
+    removed = [service.service for service in services]
+    return RemovalResult(removed, others, run, other_containers, discards_hosts, bool(left_on_hosts))
 
 
 def sort_for_removal(services: Sequence[ServiceState]) -> list[ServiceState]:

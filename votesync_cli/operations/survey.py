@@ -31,6 +31,7 @@ from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.cluster.project.state import EngineChange, Intent, ProjectDiagnosis, Survey, decide_state
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import VotesyncError
+from votesync_cli.escapes import escape_codes
 from votesync_cli.majority import is_majority
 from votesync_cli.operations.draft import read_last_run_settings
 from votesync_cli.operations.hard_links import has_hard_linked_journals
@@ -72,6 +73,9 @@ def diagnose_project(
     if survey.foreign_data or survey.broken_link:
         return decide_state(survey)
     if engine.hosts:
+        swarm = engine.hosts.inspect_hosts(project)
+        if swarm.is_later and swarm.other_directory:
+            survey = replace(survey, later_directory=escape_codes(str(swarm.other_directory)))
         return decide_state(_survey_for_hosts(survey, engine, project, observed, remains))
     if not observed and project.node_kind.is_built_in:
         place = find_journal_place(project)
@@ -108,8 +112,6 @@ def _survey_files(project: ComposeProject, observed: Sequence[ServiceState]) -> 
     longest = max([project.output, *journals.find_outputs(project)], key=file_size)
     generation_hint = recovery.generation_hint(project)
     is_saved = project.file.exists()
-    if generation_hint and is_saved and authorship(read_text(project.file)) == "ours":
-        generation_hint = f"Run {format_command('up')}, which updates it."
     lost = journals.find_lost_journals(project)
     voters = tuple(node.id for node in project.nodes)
     quorum = Quorum(voters, tuple(voter for voter in voters if voter not in lost))
@@ -123,6 +125,7 @@ def _survey_files(project: ComposeProject, observed: Sequence[ServiceState]) -> 
         keeps_journals=project.node_kind.is_built_in,
         has_copies=project.has_copies,
         is_resized=project.members_changed,
+        is_updated_by_up=bool(generation_hint) and is_saved and authorship(read_text(project.file)) == "ours",
         generation_hint=generation_hint,
         is_recovery_prepared=recovery.RecoveryDir(project).plan.exists(),
         is_recovery_unfinished=recovery.is_installation_begun(project),

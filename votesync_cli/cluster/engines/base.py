@@ -353,12 +353,15 @@ class RemoteHosts(Protocol):
         """
 
     def release_remote_files(self, project: ComposeProject, *, needs_copy: bool) -> None:
-        """Record for `check_discard` that the files of the removed nodes were copied here, or that the user wants no copy."""
+        """Record for `check_discard` that the files of the removed nodes were copied here, or that the user wants no copy.
+
+        If a copy is needed and has failed, say how to get the files from the hosts.
+        """
 
     def discard_remote_data(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
         """Erase the data that these services (default: all) have on other hosts, so that `create` starts them empty.
 
-        Nodes that are named must no longer be members. Returns a warning about what could not be erased.
+        Nodes that are named must no longer be members. Returns a sentence for each service whose data stays on its host.
         """
 
     def fetch_files(self, project: ComposeProject) -> Sequence[str]:

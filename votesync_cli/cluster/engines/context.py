@@ -197,7 +197,7 @@ def open_engine(
         swarm = engine.hosts.inspect_hosts(project) if engine.hosts else None
         place = locate_journals(read_directory_facts(project), swarm) if swarm else Place.HERE
         if swarm and swarm.other_directory:
-            _mention_other_directory(project, place, swarm.other_directory)
+            _mention_other_directory(project, place, swarm.other_directory, is_later=swarm.is_later)
         if place.is_foreign:
             problem = f"The swarm has another cluster named {project.name} than the one whose messages are in this directory."
             if only_reads:
@@ -209,11 +209,12 @@ def open_engine(
         yield engine
 
 
-def _mention_other_directory(project: ComposeProject, place: Place, path: Path) -> None:
+def _mention_other_directory(project: ComposeProject, place: Place, path: Path, *, is_later: bool) -> None:
     """Say which directory has started or erased the cluster. An erasing one that is gone may be this one, which was moved."""
     directory = escape_codes(str(path))
     if place is Place.HOSTS:
-        print_note(f"This is the swarm's cluster {project.name}, which was started from {directory}.")
+        advice = " It was restored or recovered, so run your commands there." if is_later else ""
+        print_note(f"This is the swarm's cluster {project.name}, which was started from {directory}.{advice}")
     elif place is Place.HERE and find_journal_place(project) is Place.HOSTS and os.path.exists(path):
         print_warning(
             f"The swarm's last cluster named {project.name} was erased from {directory}, where `down -v` has saved its file."

@@ -56,6 +56,7 @@ class SwarmFacts:
     has_journals: bool = False
     has_services: bool = False
     is_older: bool = False  # its cluster is from before the directory's last recovery
+    is_later: bool = False  # its cluster is of a generation that the directory has neither made nor started
     has_other_identity: bool = False
     other_directory: Path | None = None  # that has started its cluster, or discarded the last one, unless this one has
     discarded_generation: int = 0  # if it has no cluster: that of the last one

@@ -94,6 +94,7 @@ class Survey:
     has_copies: bool = False
     is_resized: bool = False  # whether its nodes may differ from those that the cluster started with
     generation_hint: str = ""  # what to change in it, if it describes the cluster from before a recovery
+    is_updated_by_up: bool = False  # whether `up` makes that change
 
     # the services
     other_engine: str = ""  # another engine on which they exist
@@ -101,6 +102,7 @@ class Survey:
     other_user: str | None = None  # the project whose nodes have locked the journals; "" if its name is unknown
     file_in_use: str = ""  # a file of the project that nodes of another cluster write
     refusing: tuple[int, ...] = ()  # running nodes that found it so when they started
+    later_directory: str = ""  # the one that runs them, if it has restored or recovered this directory's cluster
     has_services: bool = False
     healthy: tuple[int, ...] = ()
     available: int = 0  # nodes of the compose file, plus others that still run
@@ -205,7 +207,17 @@ def decide_state(survey: Survey) -> ProjectDiagnosis:
     if not survey.keeps_journals:
         rules = (_find_conflicts, _find_custom_data_problems, _find_service_problems, _describe_custom_state)
     first = next(diagnosis for rule in rules for diagnosis in rule(survey, advice))
+    if survey.later_directory and first.state in {ProjectState.OLD_GENERATION, ProjectState.OUTDATED}:
+        first = _point_to_later_directory(first.state, survey, advice)
     return first._replace(is_serving=bool(survey.healthy))
+
+
+def _point_to_later_directory(state: ProjectState, survey: Survey, advice: _Advice) -> ProjectDiagnosis:
+    """Word a state that `up` would end, for an abandoned directory: after that `up`, `down -v` could erase the cluster."""
+    explanation = f"The cluster was restored or recovered, and is now run from {survey.later_directory}."
+    edit = "" if survey.is_updated_by_up else survey.generation_hint
+    step = f"Use that directory. Only if it is gone, take the cluster over with {advice.up()}. {edit}"
+    return ProjectDiagnosis(state, explanation, step.rstrip())
 
 
 def _find_conflicts(survey: Survey, advice: _Advice) -> Iterator[ProjectDiagnosis]:
@@ -335,7 +347,8 @@ def _find_wrong_settings(survey: Survey, advice: _Advice) -> Iterator[ProjectDia
         yield ProjectDiagnosis(ProjectState.COPIES_NEEDED, explanation, f"Run {advice.up()}.")
     if survey.generation_hint:
         explanation = "The cluster was recovered, but the compose file still describes the old one."
-        yield ProjectDiagnosis(ProjectState.OLD_GENERATION, explanation, survey.generation_hint)
+        step = f"Run {format_command('up')}, which updates it." if survey.is_updated_by_up else survey.generation_hint
+        yield ProjectDiagnosis(ProjectState.OLD_GENERATION, explanation, step)
     members = survey.members
     if not survey.has_journals or not members:
         return

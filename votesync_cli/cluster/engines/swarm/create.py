@@ -52,6 +52,11 @@ def service_name(project: ComposeProject, service: str) -> str:
     return f"{project.name}_{service}"
 
 
+def volume_name(project: ComposeProject, service: str, label: str) -> str:
+    """Return the name of the volume that a service has on the host whose placement label has this value."""
+    return f"{service_name(project, service)}_{label}"
+
+
 def hash_settings(service: Service) -> str:
     """Return a service's `config_hash` without the paths and the user of this machine, which a swarm does not use."""
     build = service.build and replace(service.build, context=Path("/"))
@@ -117,7 +122,7 @@ def _container_spec(
         "Env": [f"{name}={value}" for name, value in _environment(project, service, placement, run).items()],
         "User": "0:0",
         "Mounts": [
-            {"Type": "volume", "Source": f"{service_name(project, service.name)}_{placement.label}", "Target": STATE_DIR},
+            {"Type": "volume", "Source": volume_name(project, service.name, placement.label), "Target": STATE_DIR},
             {"Type": "tmpfs", "Target": "/tmp"},
         ],
         "StopGracePeriod": math.ceil(service.stop_grace_period) * SECOND,

@@ -45,6 +45,7 @@ from votesync_cli.cluster.engines.swarm.erasure import ErasureGuard
 from votesync_cli.cluster.engines.swarm.first_start import JOURNAL_LOST, FirstStarts
 from votesync_cli.cluster.engines.swarm.logs import keep_logs_in_sync, log_copy_path, sync_logs
 from votesync_cli.cluster.engines.swarm.manager import HEARTBEAT_VARIABLE, SwarmManager
+from votesync_cli.cluster.engines.swarm.old_volumes import advise_on_unsaved_files, describe_old_volumes
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors, local_directory
 from votesync_cli.cluster.engines.swarm.volumes import VolumeReader
 from votesync_cli.cluster.engines.tunnels import start_tunnel
@@ -169,12 +170,22 @@ class SwarmEngine(Engine, RemoteHosts):
 
     def record_start(self, project: ComposeProject, *, are_nodes_ready: bool) -> None:
         for generation in set(map(generation_of, project.nodes)):
-            preflight.locate_adoption_record(project, generation).unlink(missing_ok=True)
-        if are_nodes_ready:
-            self._guard.mark_running(project)
+            preflight.take_over_generation(project, generation)
+        try:
+            if are_nodes_ready:
+                self._guard.mark_running(project)
+        except EnvironmentFault as error:  # the nodes need no manager
+            retry = f"When the managers answer, run {format_command('up')} again."
+            print_warning(f"The cluster runs, but the swarm has not recorded its start. {error.message} {retry}")
 
     def release_remote_files(self, project: ComposeProject, *, needs_copy: bool) -> None:
         self._guard.release_files(project, needs_copy=needs_copy)
+        if needs_copy:
+            self._warn_of_unsaved_files(project)
+
+    def _warn_of_unsaved_files(self, project: ComposeProject) -> None:
+        if advice := advise_on_unsaved_files(project, self.manager.hosts(), self._guard.find_unsaved_files(project)):
+            print_warning(advice)
 
     def discard_remote_data(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
         """Erase the files of existing services, and forget the volumes of all. They get new volumes, perhaps on other hosts.
@@ -189,18 +200,19 @@ class SwarmEngine(Engine, RemoteHosts):
         }
         if existing and names is None:
             self.check_discard(project)
+        elif names is None:
+            self._warn_of_unsaved_files(project)
         nodes = [name for name, service in existing.items() if service.role == "node"]
         saved = self._guard.save_files(project, nodes)
         not_copied = [name for name in nodes if not saved.get(name)]
         erasable = [name for name in existing if name not in not_copied]
         cleared, failed = query_in_parallel(erasable, lambda name: self._erase_data(project, name))
+        hosts = self.manager.hosts()  # while their labels still name the volumes
         kept = {*not_copied, *failed} | (placement.remove_placement(self.manager, project, names) - cleared.keys())
         self.manager.remove_markers(project, names)
         if names is None:
             shutil.rmtree(self.find_history_dir(project), ignore_errors=True)
-        if not kept:
-            return []
-        return [f"The old data of {', '.join(sorted(kept))} stays on its host, in a volume {project.name}_*."]
+        return list(describe_old_volumes(project, hosts, kept))
 
     def _erase_data(self, project: ComposeProject, name: str) -> None:
         self._stop_and_fetch_histories(project, name)
@@ -272,7 +284,7 @@ class SwarmEngine(Engine, RemoteHosts):
         self._created.add(service.name)
         self.manager.create(service.name, request)
         self.supervisors.clear_cache(project)
-        preflight.locate_adoption_record(project, generation_of(service)).unlink(missing_ok=True)
+        preflight.take_over_generation(project, generation_of(service))
         if is_node and service.name not in self.manager.list_markers(project):
             self.first_starts.start_in_background(project, service.name, run)
 

@@ -18,10 +18,10 @@ from votesync_cli.cluster.engines.swarm.deployed import SwarmService
 from votesync_cli.cluster.engines.swarm.manager import SwarmManager
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors, local_directory
 from votesync_cli.cluster.engines.swarm.volumes import VolumeReader
-from votesync_cli.cluster.project import journals, recovery
+from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.journal_place import SwarmFacts
-from votesync_cli.cluster.project.project_files import HISTORY_DIR, write_file
+from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CheckFailed, VotesyncError
@@ -71,7 +71,7 @@ class ErasureGuard:
         has_keys = project.paths.tls.exists() and authority_of(project).fingerprint in authorities
         if starts_over and not (has_keys or services):
             return  # a new directory, such as a clean checkout, takes the name of a cluster that is down
-        if not _is_own_generation(project, max(int(record.get(labels.GENERATION, 0)) for record in records)):
+        if not preflight.is_own_generation(project, max(int(record.get(labels.GENERATION, 0)) for record in records)):
             problem = f"The swarm's cluster {project.name} was restored or recovered in another directory"
             raise _make_refusal(problem, "Run the command there.")
         if starts_over and (has_keys or project.paths.members.exists()):
@@ -81,12 +81,16 @@ class ErasureGuard:
             print_warning("Docker or an older votesync has removed the nodes, so the copy of the file here was not checked.")
             return
         saved = self._confirm_copies(project, nodes)
-        if not (all(saved.values()) and is_majority(len(saved), len(names))):
-            missing = ", ".join(sorted(name for name in names if not saved.get(name)))
+        if missing := ", ".join(_list_unsaved(names, saved)):
             hint = f"Make sure that the hosts are up, run {format_command('up')}, and try again."
             if not has_keys or not project.nodes:
                 hint = "Run the command in the directory that has the cluster's keys and its compose file."
             raise _make_refusal(f"This directory has no confirmed copy of the file of {missing}", hint)
+
+    def find_unsaved_files(self, project: ComposeProject) -> list[str]:
+        """Return the removed nodes whose files may have messages that this directory has neither copied nor given up."""
+        nodes = _Nodes(self._manager.list_markers(project), {}, self._read_recorded(project))
+        return _list_unsaved(nodes.names, self._confirm_copies(project, nodes))
 
     def _confirm_copies(self, project: ComposeProject, nodes: _Nodes) -> dict[str, bool]:
         """Return for each node that answers, or has a valid fingerprint, whether its file is here or needs no copy."""
@@ -149,6 +153,12 @@ class ErasureGuard:
         return f"{size} {hashlib.sha256(last_bytes).hexdigest()}"
 
 
+def _list_unsaved(names: Set[str], saved: Mapping[str, bool]) -> list[str]:
+    """Return the nodes whose file is not known to be here, unless those of a majority are, and of all that were read."""
+    is_complete = all(saved.values()) and is_majority(len(saved), len(names))
+    return [] if is_complete else sorted(name for name in names if not saved.get(name))
+
+
 def _has_run(node: SwarmService, recorded: Mapping[str, str]) -> bool:
     """Return whether a node's service has run, as its tasks or its marker show."""
     return node.has_run or recorded.get(node.service) == _RUNNING
@@ -173,16 +183,6 @@ def _read_released(project: ComposeProject, swarm: SwarmFacts) -> list[str]:
         with suppress_and_log(OSError, ValueError):
             return local_directory(project).with_suffix(_RELEASED).read_text("ascii").splitlines()
     return []
-
-
-def _is_own_generation(project: ComposeProject, generation: int) -> bool:
-    """Return whether the directory has made or started this generation or a later one, and has not only heard of it."""
-    if preflight.locate_adoption_record(project, generation).exists():
-        return False
-    if not project.nodes:
-        return generation <= recovery.current_generation(project)
-    recovered = [int(record.get("generation", 0)) for record in recovery.read_recoveries(project.shared_dir / HISTORY_DIR)]
-    return generation <= max([*recovered, *map(recovery.generation_of, project.nodes)])
 
 
 def _make_refusal(problem: str, hint: str) -> CheckFailed:

@@ -18,10 +18,12 @@ from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import read_text
 from votesync_cli.cluster.project.journal_place import SwarmFacts
 from votesync_cli.cluster.project.path_text import decode_path, read_start_directory
-from votesync_cli.cluster.project.project_files import write_file
+from votesync_cli.cluster.project.project_files import HISTORY_DIR, write_file
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import node_service_name
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CheckFailed, EnvironmentFault
+from votesync_cli.progress import print_warning
 from votesync_cli.result import plural
 
 
@@ -64,6 +66,7 @@ def inspect_hosts(manager: SwarmManager, project: ComposeProject, services: Coll
         has_journals=bool(records),
         has_services=bool(services),
         is_older=bool(generations) and max(generations) < recovery.current_generation(project),
+        is_later=not is_own_generation(project, max(generations, default=0)),
         has_other_identity=bool(records) and cluster_id.is_other_identity(project, _find_identity(records)),
         other_directory=_find_other_directory(project, directories or discarded_from) if records or discarded_from else None,
         discarded_generation=int(discarded_generation),
@@ -79,6 +82,23 @@ def _find_other_directory(project: ComposeProject, labeled: Iterable[str]) -> Pa
 def locate_adoption_record(project: ComposeProject, generation: int) -> Path:
     """Return a file that exists if the directory has only read this generation from the swarm, and has not started it."""
     return local_directory(project).with_suffix(f".adopted-{generation}")
+
+
+def is_own_generation(project: ComposeProject, generation: int) -> bool:
+    """Return whether the directory has made or started this generation or a later one, and has not only heard of it."""
+    if locate_adoption_record(project, generation).exists():
+        return False
+    if not project.nodes:
+        return generation <= recovery.current_generation(project)
+    recovered = [int(record.get("generation", 0)) for record in recovery.read_recoveries(project.shared_dir / HISTORY_DIR)]
+    return generation <= max([*recovered, *map(recovery.generation_of, project.nodes)])
+
+
+def take_over_generation(project: ComposeProject, generation: int) -> None:
+    """Make a generation the directory's own, and say so if it was another's."""
+    with suppress_and_log(FileNotFoundError):
+        locate_adoption_record(project, generation).unlink()
+        print_warning(f"This directory has taken the cluster over, so {format_command('down -v')} here can now erase it.")
 
 
 def _find_identity(records: Iterable[Mapping[str, str]]) -> str | None:

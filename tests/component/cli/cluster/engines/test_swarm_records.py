@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import re
 import shutil
 import socket
 import threading
@@ -481,9 +482,59 @@ def test_the_erasing_itself_refuses_while_no_node_answers(engine, project):
     assert engine.has_remote_journals(project)
 
 
-def test_a_cluster_that_never_formed_needs_no_copy(engine, project):
+def test_a_cluster_that_never_formed_needs_no_copy(swarm, engine, project):
     engine.manager.remove_markers(project)
-    assert "stays on its host" in engine.discard_remote_data(project)[0]
+    label = swarm.hosts["vm1"]["Labels"]
+    volumes = f"demo_client_1_{label['votesync.demo.client_1']}, demo_cluster_sync_1_{label['votesync.demo.cluster_sync_1']}"
+    notes = engine.discard_remote_data(project)
+    assert notes[0] == f"The old data of client_1, cluster_sync_1 stays on its host vm1, in the volumes {volumes}."
+    assert len(notes) == 3
+
+
+@pytest.mark.parametrize(
+    ("files", "hosts"),
+    [
+        pytest.param([None] * 3, ["vm1", "vm2", "vm3"], id="down was run without the keys"),
+        pytest.param([b"ab", None, None], ["vm2", "vm3"], id="two of three hosts were off"),
+        pytest.param([b"ab", b"ab", b"abc"], ["vm3"], id="one node has more"),
+        pytest.param([b"ab", b"ab", None], [], id="a majority was copied"),
+    ],
+)
+def test_down_and_a_fresh_start_say_how_to_get_the_files_that_were_not_copied(engine, project, progress, files, hosts):
+    stop(engine, project)
+    record_files(engine, project, files)
+    make_files(project.directory, "shared_data/node_0/output.txt=ab")
+    engine.release_remote_files(project, needs_copy=True)
+    assert re.findall(r"On (\w+): `docker run", "".join(progress)) == hosts
+    progress.clear()
+    shutil.rmtree(project.shared_dir)  # `up --fresh` moves the copies aside first
+    engine.discard_remote_data(project)
+    assert re.findall(r"On (\w+): `docker run", "".join(progress)) == hosts
+
+
+def test_down_v_does_not_call_journals_gone_that_stay_in_their_volumes(swarm, engine, tmp_path, monkeypatch):
+    options = "-p", "demo", "--engine", "swarm"
+    votesync(tmp_path, "generate", "--nodes", "3", *options)
+    project = read_project(GlobalOptions(file=tmp_path / "compose.yml", project="demo"))
+    start(engine, project)
+    stop(engine, project)
+    record_files(engine, project, [b"ab"] * 3)
+    make_files(tmp_path, "shared_data/node_0/output.txt=ab")
+    swarm.close = lambda: None
+    engine.manager.teardown = lambda project: []
+    monkeypatch.setitem(selection.ENGINES, "swarm", lambda: engine)
+    done = votesync(tmp_path, "down", "-v", *options)
+    assert "stays on its host vm1" in done.stderr
+    assert "gave up the journals. shared_data/node_0/output.txt was kept. No node will use the old journals:" in done.stdout
+
+
+def test_a_start_has_succeeded_even_if_the_managers_cannot_record_it(swarm, engine, project, progress):
+    def refuse(filters):
+        raise ConnectionError
+
+    swarm.configs = refuse
+    engine.record_start(project, are_nodes_ready=True)
+    assert progress[-1].startswith("warning: The cluster runs, but the swarm has not recorded its start.")
 
 
 def test_a_clean_checkout_may_start_over_but_not_erase(engine, project, tmp_path):
@@ -495,7 +546,7 @@ def test_a_clean_checkout_may_start_over_but_not_erase(engine, project, tmp_path
 
 
 @pytest.mark.parametrize("is_running", [True, False])
-def test_a_generation_that_a_directory_has_read_from_the_swarm_is_its_own_after_up(engine, tmp_path, is_running):
+def test_a_generation_that_a_directory_has_read_from_the_swarm_is_its_own_after_up(engine, tmp_path, progress, is_running):
     restored = describe(tmp_path / "restored", generation=1)
     start(engine, restored)
     if not is_running:
@@ -510,6 +561,21 @@ def test_a_generation_that_a_directory_has_read_from_the_swarm_is_its_own_after_
     else:
         start(engine, abandoned)
     engine.check_discard(abandoned, starts_over=True)
+    assert sum("This directory has taken the cluster over" in line for line in progress) == 1
+
+
+@pytest.mark.parametrize("has_heard", [True, False], ids=["after down -v", "after down"])
+def test_an_abandoned_directory_is_sent_to_the_one_that_runs_the_cluster(swarm, engine, tmp_path, has_heard):
+    restored = describe(tmp_path / "restored", generation=1, clients=3)
+    start(engine, restored)
+    abandoned = back_up(restored)
+    if has_heard:
+        engine.restore_records(abandoned)
+    observed = [replace(each, state="running") for each in engine.observe(abandoned)]
+    diagnosis = diagnose_project(engine, abandoned, observed=observed, statuses=())
+    assert diagnosis.explanation == f"The cluster was restored or recovered, and is now run from {restored.directory}."
+    assert diagnosis.next_step.startswith("Use that directory. Only if it is gone, take the cluster over with `votesync up")
+    assert not engine.inspect_hosts(restored).is_later
 
 
 def test_a_moved_directory_keeps_its_generation(engine, tmp_path):
