@@ -97,7 +97,7 @@ def add_outcome(report: Report, run_evidence: RunEvidence, evidence: Evidence, *
 
 def apply_facts(report: Report, facts: RunFacts) -> Report:
     """Return the report with the outcome that follows from these facts."""
-    outcome, sentence, evidence, heading, answers, *_ = decide_outcome(facts)
+    outcome, sentence, evidence, heading, answers, _ = decide_outcome(facts)
     so_far = decide_outcome(facts._replace(expected_messages=0))
     fields = {
         "heading": heading,

@@ -63,7 +63,6 @@ class Conclusion(NamedTuple):
     heading: str
     answers: Sequence[Answer]
     is_success: bool  # no mistake was found, and the order was tested unless there are no rounds to sort
-    seems_complete: bool  # the messages were counted, and nothing suggests that one is missing
 
 
 def decide_outcome(facts: RunFacts) -> Conclusion:
@@ -84,9 +83,9 @@ def decide_outcome(facts: RunFacts) -> Conclusion:
     text = "; ".join(clauses)
     evidence = [Reason(_OUTCOMES[each.severity][0], each.text) for each in findings if each.severity is not Severity.NONE]
     sentence = f"{heading}. {text}." if severity is Severity.OLD_CODE else f"{heading}: {text}."
-    is_success = is_calm_lock or outcome is Outcome.NO_MISTAKE
-    seems_complete = all(each.reply is Reply.YES or each.is_likely for each in by_question[Question.MESSAGES])
-    return Conclusion(outcome, sentence, evidence or [Reason(outcome, text)], heading, answers, is_success, seems_complete)
+    return Conclusion(
+        outcome, sentence, evidence or [Reason(outcome, text)], heading, answers, is_calm_lock or outcome is Outcome.NO_MISTAKE
+    )
 
 
 def read_conclusion(fields: Mapping[str, Any]) -> Conclusion:

@@ -49,7 +49,6 @@ class Finding(NamedTuple):
     reply: Reply
     text: str
     severity: Severity = Severity.NONE
-    is_likely: bool = False  # the facts cannot decide the question, but all of them speak for a yes
 
 
 Findings = Iterator[Finding]
@@ -297,12 +296,11 @@ def _count_messages(facts: RunFacts) -> Finding:
         return Finding(
             Reply.NOT_TESTED, f"{text}. But a client begins with {file.first_number}, so earlier ones may be missing"
         )
+    if facts.chaos and facts.chaos.ending == "writing":
+        return Finding(Reply.YES, f"{text}, without a gap in their numbers so far")
     if not (facts.state.finished_clients or facts.state.have_nodes_finished) or not _is_over(facts):
-        text += ". Their numbers have no gap, but the clients may have more to send"
-        return Finding(Reply.NOT_TESTED, text, is_likely=bool(facts.chaos and facts.chaos.ending == "writing"))
-    # A client that gives up on a node that hangs may exit with 0 too.
-    text += ", without a gap in their numbers. Check that they had no more to send"
-    return Finding(Reply.NOT_TESTED, text, is_likely=True)
+        return Finding(Reply.NOT_TESTED, f"{text}. Their numbers have no gap, but the clients may have more to send")
+    return Finding(Reply.YES, f"{text}, without a gap in their numbers. Check that they sent no more")
 
 
 def _explain_doubtful_count(facts: RunFacts) -> str:

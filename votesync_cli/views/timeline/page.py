@@ -173,7 +173,7 @@ def _describe_answers(totals: Mapping[str, Any]) -> dict[str, Any]:
     text = f"{conclusion.heading}: {failed[0].evidence if failed else conclusion.evidence[0].text}."
     if conclusion.is_success:
         messages = next(each for each in conclusion.answers if each.question is Question.MESSAGES)
-        word = "PASS" if conclusion.seems_complete else "INCONCLUSIVE"
+        word = "PASS" if messages.answer is Reply.YES else "INCONCLUSIVE"
         text = f"{conclusion.heading}." if word == "PASS" else f"{conclusion.heading}. {messages.evidence}."
     return {"verdict": word, "text": text, "answers": build_answer_table(conclusion.answers).rows}
 

@@ -194,9 +194,9 @@ def test_a_calm_run_without_a_mistake_leads_to_the_test_with_slow_nodes_also_aft
     lines = [
         "QUESTION               ANSWER      EVIDENCE",
         "Starts and runs?       yes         2 clients finished",
-        "Every message, once?   not tested  6 messages, 3 from each of 2 clients, without",
-        "                                   a gap in their numbers. Check that they had",
-        "                                   no more to send",
+        "Every message, once?   yes         6 messages, 3 from each of 2 clients, without",
+        "                                   a gap in their numbers. Check that they sent",
+        "                                   no more",
         "One writer at a time?  not tested  two writers show only in the test with slow",
         "                                   nodes",
         "Earliest time first?   yes         3 rounds are sorted by timestamp",
