@@ -39,10 +39,9 @@ _PAYLOAD_LENGTH = slice(8, 12)  # its position in the head of a frame
 class _ReadOnly(OsStorage):
     """The real disk, read-only."""
 
-    def open(self, path: str, *, create: bool = False, exclusive: bool = False) -> int:
+    def open(self, path: str, *, create: bool = False) -> int:
         """Open for reading."""
         assert not create
-        assert not exclusive
         return os.open(path, os.O_RDONLY | platform.O_BINARY)
 
 
