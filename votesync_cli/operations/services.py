@@ -47,6 +47,10 @@ class Action(NamedTuple):
     done: Sequence[str] = ()
     starts: bool = False
 
+    def choose_state(self, service: ServiceState) -> State:
+        """Return the state that decides what happens to a service: if possible, that of a replica which needs the action."""
+        return min(service.replica_states or [service.state], key=lambda state: (state in self.refused, state in self.done))
+
 
 class _Outcome(NamedTuple):
     """A service after an action, and whether the action had to do anything."""
@@ -56,7 +60,8 @@ class _Outcome(NamedTuple):
 
 
 def _stop(engine: Engine, project: ComposeProject, name: str) -> None:
-    if observe_service(engine, project, name).live_state in _PAUSED:
+    service = observe_service(engine, project, name)
+    if "paused" in (service.state, *service.replica_states):
         engine.unpause(project, name)  # a paused process cannot handle SIGTERM
     elif project.service(name).role == "node":
         transfer_leadership(engine, project, name)
@@ -115,7 +120,8 @@ class _ActionRun:
         engine = self._engine
         project = self._project
         observed = engine.observe_with_hashes(project)
-        skipped = {each.service for each in observed if each.state in (*self._action.refused, *self._action.done)}
+        action = self._action
+        skipped = {each.service for each in observed if action.choose_state(each) in (*action.refused, *action.done)}
         watch = FileWatch(project, observed)
         with watch.record_starts():
             self._recreated = prepare_start(engine, project, self._targets.keys() - skipped, observed, watch)
@@ -141,7 +147,7 @@ class _ActionRun:
         before = observe_service(self._engine, self._project, name)
         if name in self._recreated:
             return _Outcome(before, has_changed=True)
-        state = before.state if self._action.starts else before.live_state
+        state = self._action.choose_state(before)
         if state in self._action.refused and name not in self._named_directly:
             return None
         if state in self._action.refused:
@@ -167,7 +173,7 @@ def _report_outcomes(
         title = project.find_service(name).display_name
         if name in typed and title != name:
             title += f" ({name})"
-        prefix = ACTIONS[command].past_tense if has_changed else f"Already {service.live_state}:"
+        prefix = ACTIONS[command].past_tense if has_changed else f"Already {ACTIONS[command].choose_state(service)}:"
         yield Said(command, f"{prefix} {title}", facts)
     for error in errors[1:]:
         print_progress(error.message)

@@ -33,6 +33,11 @@ def test_a_failed_replica_of_compose_does_not_shield_the_others(make_cluster, ba
     assert run("pause", "peer") == ["paused", "exited", "paused"]
     assert run("stop", "peer") == ["exited"] * 3
     assert run("start", "peer") == ["running"] * 3
-    fail_one_replica(6)
+    docker("pause", ids[2])
+    assert run("unpause", "peer") == ["running"] * 3
+    until(lambda: log.read_text("utf-8").count("started") == 6, "all replicas handle SIGTERM")
+    docker("stop", ids[2])
+    assert run("start", "peer") == ["running"] * 3
+    fail_one_replica(7)
     votesync(cluster.directory, "down", **cluster.variables)
-    assert log.read_text("utf-8").count("stopped") == 4
+    assert log.read_text("utf-8").count("stopped") == 5

@@ -105,13 +105,13 @@ class ServiceState:
     is_address_assumed: bool = False  # the port of `client_address` is neither declared nor seen in use
     has_lost_port: bool = False  # the node is stopped, and its port for clients now leads to a copy of the project
     replica_pids: tuple[tuple[str, int], ...] = ()  # if it has several containers: `SERVICE#NUMBER` and the pid of each
-    replica_state: State | None = None  # likewise: that of a replica that still runs, even if `state` is that of a failed one
+    replica_states: tuple[State, ...] = ()  # likewise. `state` may be that of a failed replica, while others still run
     may_finish: bool = False  # the project declares its file, so a node that exits with 0 has done its work
 
     @property
     def live_state(self) -> State:
         """The state that matters for stopping or pausing the service."""
-        return self.replica_state or self.state
+        return next((state for state in self.replica_states if state in ACTIVE_STATES), self.state)
 
     @property
     def may_use_other_files(self) -> bool:

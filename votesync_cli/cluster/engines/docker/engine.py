@@ -477,7 +477,7 @@ class DockerEngine(Engine, Containers, Processes):
         if not (state and replicas[1:]):
             return state
         pids = [(labels.name_replica(each), self._api.inspect_container(each["Id"])["State"]["Pid"]) for each in replicas]
-        return replace(state, replica_pids=tuple(pids), replica_state=labels.choose_replica(replicas)["State"])
+        return replace(state, replica_pids=tuple(pids), replica_states=tuple(each["State"] for each in replicas))
 
     def logs(
         self,
