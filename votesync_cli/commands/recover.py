@@ -244,7 +244,7 @@ def _describe_outcome(engine: Engine, project: ComposeProject, plan: RecoveryPla
     places = ", ".join(str(relative_to_cwd(path)) for path in list_old_journal_dirs(project, plan))
     return (
         f"Prepared {plural(len(project.nodes), 'new node')} to continue the file at byte {plan.size:,}."
-        f" The old journals are in {places}.\n"
+        f" {'What was copied of the old journals is' if engine.hosts else 'The old journals are'} in {places}.\n"
         f"{diagnosis if diagnosis.prevents(Intent.WAIT) else diagnosis.next_step}"
     )
 

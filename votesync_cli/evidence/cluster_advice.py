@@ -39,7 +39,9 @@ def describe_ability_to_write(nodes: Sequence[NodeStatus]) -> str:
     if not is_majority(running, len(nodes)):
         return f"The cluster cannot write: {_count_nodes(running, nodes)} running, which is no majority."
     silent = sum(node.state == "running" and not node.has_answered for node in nodes)
-    verdict = "cannot" if lacks_majority(nodes) and not is_majority(healthy + silent, len(nodes)) else "may be unable to"
+    if is_majority(healthy + silent, len(nodes)):
+        return f"The cluster may be unable to write: {silent} of {plural(len(nodes), 'node')} did not answer."
+    verdict = "cannot" if lacks_majority(nodes) else "may be unable to"
     return f"The cluster {verdict} write: {_count_nodes(healthy, nodes)} healthy, which is no majority."
 
 

@@ -74,7 +74,8 @@ def test_the_advice_undoes_what_took_the_majority_away(states, commands):
         (("lonely", "exited", "paused"), "cannot write: 1 of 3 nodes is running, which is no majority."),
         (("leader", "exited", "absent"), "cannot write: 1 of 3 nodes is running, which is no majority."),
         (("cut off", "cut off", "cut off"), "cannot write: 0 of 3 nodes are healthy, which is no majority."),
-        (("follower", "silent", "silent"), "may be unable to write: 1 of 3 nodes is healthy, which is no majority."),
+        (("follower", "silent", "silent"), "may be unable to write: 2 of 3 nodes did not answer."),
+        (("silent", "silent", "silent"), "may be unable to write: 3 of 3 nodes did not answer."),
     ],
 )
 def test_status_says_whether_the_cluster_can_write_first_but_in_a_pipe_after_the_table(states, answer):
