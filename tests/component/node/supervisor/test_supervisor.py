@@ -411,7 +411,8 @@ def test_invariant_115_a_host_is_erased_only_after_its_files_were_copied(begin, 
 
 
 @pytest.mark.parametrize("has_journal", [False, True])
-def test_a_first_start_that_is_undone_before_there_is_a_journal_loses_none(begin, project, has_journal):
+def test_a_first_start_that_is_undone_before_there_is_a_journal_loses_none(begin, project, monkeypatch, has_journal):
+    monkeypatch.setattr("votesync_cli.cluster.engines.swarm.first_start._JOURNAL_TIMEOUT", 0.0)
     engine, manager = _engine(project, begin, sys.executable, "-c", TALKER)
     engine.first_starts.start_in_background(project, "cluster_sync_1", "a")
     engine.first_starts.close()
@@ -421,6 +422,16 @@ def test_a_first_start_that_is_undone_before_there_is_a_journal_loses_none(begin
         (project.directory / "state" / "data" / "state").touch()
     engine.remove(project, "cluster_sync_1")
     assert manager.marked == ({"cluster_sync_1"} if has_journal else set())
+
+
+def test_a_first_start_ends_only_when_the_node_has_its_journal(begin, project, monkeypatch):
+    monkeypatch.setattr("votesync_cli.cluster.engines.swarm.first_start._JOURNAL_TIMEOUT", LIMIT)
+    state = project.directory / "state" / "data" / "state"
+    slow_node = f"sleep 0.3; mkdir -p {state.parent}; touch {state}; exec sleep 600"
+    engine, _ = _engine(project, begin, "sh", "-c", slow_node)
+    engine.first_starts.start_in_background(project, "cluster_sync_1", "a")
+    engine.first_starts.close()
+    assert state.exists()
 
 
 def test_a_new_node_is_not_mistaken_for_the_one_before_whose_container_is_still_ending(begin, project, monkeypatch):

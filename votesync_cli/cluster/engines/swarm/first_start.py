@@ -22,10 +22,18 @@ from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 
 JOURNAL_LOST = "its journal is gone, and a node that has forgotten its votes must not vote again"
 _START_TIMEOUT = 180.0  # seconds for a host to start a container
+_JOURNAL_TIMEOUT = 10.0  # seconds for a new node to create its journal
 
 
 def _has_journal(link: SupervisorConnection) -> bool:
     return any(file.name == "data/state" for file in remote_files(link))
+
+
+def _wait_for_journal(link: SupervisorConnection) -> None:
+    """Let a node create its journal. If the next command stopped it before that, its journal would count as lost."""
+    for _ in poll_for(_JOURNAL_TIMEOUT):
+        if _has_journal(link) or link.ask("look").header["state"] != "running":
+            return
 
 
 class FirstStarts:
@@ -89,4 +97,5 @@ class FirstStarts:
                 with suppress_and_log(EnvironmentFault, TimedOut), self._supervisors.connect(project, name) as link:
                     if str(link.ask("look").header["log"]).endswith(run):
                         self.start(project, name, link)
+                        _wait_for_journal(link)
                         return
