@@ -93,7 +93,7 @@ def test_members_come_and_go_while_clients_write(three, lab):
         lab.votesync("up", "--nodes", "4")
         lab.grows("with a fourth node")
         until(lambda: shown.read_text().count('"event": "start", "node": 3') == 1, "tail shows the fourth node")
-        lab.votesync("up", "--nodes", "3")
+        assert "not recorded" not in lab.run("up", "--nodes", "3").stderr
         lab.grows("with three nodes again")
         lab.votesync("up", "--nodes", "4")
         lab.grows("with another fourth node")

@@ -65,6 +65,7 @@ class PlannedBackend(Backend):
         super().__init__(monitor, before, previous)
         self.is_upgrade = False  # as for `roll_update`
         self._run_start: recorder.RunStart | None = None
+        self._saved_logs = set[str]()
         self._rollout = Rollout(
             monitor, before_removal=self._save_final_log, after_step=partial(recorder.record_step, previous)
         )
@@ -104,7 +105,8 @@ class PlannedBackend(Backend):
         return recorder.open_run_afterwards(self.engine, self.project, options.to_record(), start)
 
     def _save_final_log(self, name: str) -> None:
-        if self._run_start is not None:
+        if self._run_start is not None and name not in self._saved_logs:
+            self._saved_logs.add(name)
             recorder.save_final_log(self.engine, self.previous, self._run_start, name)
 
     def start_nodes(self) -> None:
@@ -142,10 +144,13 @@ class PlannedBackend(Backend):
     def _retire_node(self, leaving: Sequence[Operation], node: int) -> None:
         """Remove a node that is no longer a member, and move its journal aside so that no node starts with it again."""
         service = node_service_name(node)
+        steps = [step for step in leaving if step.service == service]
         if self.engine.hosts:
+            if steps:
+                self._save_final_log(service)  # afterwards, no label says which host has it
             for line in self.engine.hosts.discard_remote_data(self.project, [service]):
                 print_progress(line)
-        self._rollout.execute([step for step in leaving if step.service == service])
+        self._rollout.execute(steps)
         removal.retire_journal(self.project, service, node)
 
     def _run_clients(self, steps: Sequence[Operation]) -> None:
