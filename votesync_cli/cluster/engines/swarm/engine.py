@@ -181,10 +181,10 @@ class SwarmEngine(Engine, RemoteHosts):
     def release_remote_files(self, project: ComposeProject, *, needs_copy: bool) -> None:
         self._guard.release_files(project, needs_copy=needs_copy)
         if needs_copy:
-            self._warn_of_unsaved_files(project)
+            self._warn_of_unsaved_files(project, f"A plain {format_command('up')} continues with them.")
 
-    def _warn_of_unsaved_files(self, project: ComposeProject) -> None:
-        if advice := advise_on_unsaved_files(project, self.manager.hosts(), self._guard.find_unsaved_files(project)):
+    def _warn_of_unsaved_files(self, project: ComposeProject, outlook: str) -> None:
+        if advice := advise_on_unsaved_files(project, self.manager.hosts(), self._guard.find_unsaved_files(project), outlook):
             print_warning(advice)
 
     def discard_remote_data(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
@@ -201,7 +201,7 @@ class SwarmEngine(Engine, RemoteHosts):
         if existing and names is None:
             self.check_discard(project)
         elif names is None:
-            self._warn_of_unsaved_files(project)
+            self._warn_of_unsaved_files(project, "No cluster will continue with them.")
         nodes = [name for name, service in existing.items() if service.role == "node"]
         saved = self._guard.save_files(project, nodes)
         not_copied = [name for name in nodes if not saved.get(name)]

@@ -23,8 +23,11 @@ def describe_old_volumes(project: ComposeProject, hosts: Sequence[labels.Host], 
         yield f"The old data of {name} stays on its host, which has left the swarm."
 
 
-def advise_on_unsaved_files(project: ComposeProject, hosts: Sequence[labels.Host], nodes: Collection[str]) -> str:
-    """Return the commands that copy the files of these nodes out of their volumes. Empty if no host has any of them."""
+def advise_on_unsaved_files(project: ComposeProject, hosts: Sequence[labels.Host], nodes: Collection[str], outlook: str) -> str:
+    """Return the commands that copy the files of these nodes out of their volumes. Empty if no host has any of them.
+
+    The `outlook` is a sentence on what becomes of the messages otherwise.
+    """
     image = os.environ.get(BASE_IMAGE_VARIABLE) or DEFAULT_BASE_IMAGE
     if project.nodes:
         image = project.base_image or project.image
@@ -34,9 +37,7 @@ def advise_on_unsaved_files(project: ComposeProject, hosts: Sequence[labels.Host
         for host in hosts
         for volume in _find_volumes(project, host, nodes).values()
     ]
-    problem = (
-        "The hosts may have acknowledged messages that this directory lacks. To get them, take the longest of these files."
-    )
+    problem = f"The hosts may have acknowledged messages that this directory lacks. {outlook} To copy each node's file:"
     return "\n".join([problem, *commands]) if commands else ""
 
 
