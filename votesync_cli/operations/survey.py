@@ -75,7 +75,8 @@ def diagnose_project(
     if engine.hosts:
         swarm = engine.hosts.inspect_hosts(project)
         if swarm.is_later and swarm.other_directory:
-            survey = replace(survey, later_directory=escape_codes(str(swarm.other_directory)))
+            is_foreign = find_journal_place(project, engine).is_foreign
+            survey = replace(survey, later_directory=escape_codes(str(swarm.other_directory)), can_take_over=not is_foreign)
         return decide_state(_survey_for_hosts(survey, engine, project, observed, remains))
     if not observed and project.node_kind.is_built_in:
         place = find_journal_place(project)

@@ -103,6 +103,7 @@ class Survey:
     file_in_use: str = ""  # a file of the project that nodes of another cluster write
     refusing: tuple[int, ...] = ()  # running nodes that found it so when they started
     later_directory: str = ""  # the one that runs them, if it has restored or recovered this directory's cluster
+    can_take_over: bool = True  # whether `up` may make that cluster this directory's
     has_services: bool = False
     healthy: tuple[int, ...] = ()
     available: int = 0  # nodes of the compose file, plus others that still run
@@ -215,6 +216,8 @@ def decide_state(survey: Survey) -> ProjectDiagnosis:
 def _point_to_later_directory(state: ProjectState, survey: Survey, advice: _Advice) -> ProjectDiagnosis:
     """Word a state that `up` would end, for an abandoned directory: after that `up`, `down -v` could erase the cluster."""
     explanation = f"The cluster was restored or recovered, and is now run from {survey.later_directory}."
+    if not survey.can_take_over:
+        return ProjectDiagnosis(state, explanation, "Use that directory.")
     edit = "" if survey.is_updated_by_up else survey.generation_hint
     step = f"Use that directory. Only if it is gone, take the cluster over with {advice.up()}. {edit}"
     return ProjectDiagnosis(state, explanation, step.rstrip())

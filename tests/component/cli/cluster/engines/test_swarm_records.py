@@ -578,6 +578,15 @@ def test_an_abandoned_directory_is_sent_to_the_one_that_runs_the_cluster(swarm, 
     assert not engine.inspect_hosts(restored).is_later
 
 
+def test_a_directory_that_up_would_refuse_is_not_advised_to_take_over(engine, tmp_path):
+    restored = describe(tmp_path / "restored", generation=1, clients=3)
+    start(engine, restored)
+    trial = back_up(restored)
+    engine.restore_records(trial)
+    cluster_id.mark_as_separate(trial, "7e57")
+    assert diagnose_project(engine, trial, statuses=()).next_step == "Use that directory."
+
+
 def test_a_moved_directory_keeps_its_generation(engine, tmp_path):
     start(engine, describe(tmp_path / "restored", generation=1))
     moved = describe((tmp_path / "restored").rename(tmp_path / "moved"), generation=1)
