@@ -31,10 +31,6 @@ _PAUSED = ("paused",)
 _CLIENTS = "clients"
 
 
-class NothingToDo(CommandFailed):
-    """An action applies to none of the selected services."""
-
-
 class Action(NamedTuple):
     """What a command does to a service. In the `refused` states that is an error; in the `done` states it is unnecessary.
 
@@ -83,11 +79,13 @@ ACTIONS = {
 }
 
 
-def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[str], *, check: bool = True) -> Iterator[Said]:
+def apply_action(
+    global_options: GlobalOptions, command: str, nodes: Sequence[str], *, check: bool = True, may_skip_all: bool = False
+) -> Iterator[Said]:
     """Apply one of the `ACTIONS` to all of these services at once. With `check`, make sure that those it starts stay up.
 
     Raises: UsageError for an unknown service; CommandFailed for a service in a `refused` state. If one word selects several
-    services, as `majority` does, those in such a state are skipped instead.
+    services, as `majority` does, those in such a state are skipped instead, but not all of them, unless it `may_skip_all`.
     """
     with open_project(global_options) as (engine, project):
         typed = [project.to_service_name(text) for text in join_display_names(nodes, project.all_service_names)]
@@ -96,8 +94,8 @@ def apply_action(global_options: GlobalOptions, command: str, nodes: Sequence[st
             run.start_services(check=check)
         elif run.apply_to_all():
             recorder.ensure_open_run(project, engine.name)
-    if not run.errors and not any(run.outcomes.values()):
-        raise NothingToDo(f"There is nothing to {command}.", f"See {format_command('ps')}.")
+    if not (run.errors or any(run.outcomes.values()) or may_skip_all):
+        raise CommandFailed(f"There is nothing to {command}.", f"See {format_command('ps')}.")
     return _report_outcomes(project, command, filter(None, run.outcomes.values()), list(run.errors.values()), typed)
 
 

@@ -9,13 +9,12 @@ from votesync_cli.cluster.deploy.readiness import agreed_leader
 from votesync_cli.cluster.engines.context import open_project
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.polling import poll_for
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.majority import includes_majority
 from votesync_cli.operations.faults import heal_faults, heal_one_fault, start_fault
-from votesync_cli.operations.services import NothingToDo, apply_action
+from votesync_cli.operations.services import apply_action
 
 SLOW_LINKS = ("delay", "all", "300ms")  # covers most of the range of the election timeouts
 SLOW_FOR = 2.5  # seconds: two or three elections
@@ -99,8 +98,7 @@ def _recover(global_options: GlobalOptions) -> str:
     failures = []
     for command in ("unpause", "start"):
         try:
-            with suppress_and_log(NothingToDo):
-                list(apply_action(global_options, command, ["all"]))
+            list(apply_action(global_options, command, ["all"], may_skip_all=True))
         except CommandFailed as error:
             failures.append(error)
     with open_project(global_options) as (_, project):
