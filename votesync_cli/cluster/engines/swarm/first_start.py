@@ -31,9 +31,10 @@ def _has_journal(link: SupervisorConnection) -> bool:
 
 def _wait_for_journal(link: SupervisorConnection) -> None:
     """Let a node create its journal. If the next command stopped it before that, its journal would count as lost."""
-    for _ in poll_for(_JOURNAL_TIMEOUT):
-        if _has_journal(link) or link.ask("look").header["state"] != "running":
-            return
+    with suppress_and_log(EnvironmentFault, TimedOut):  # the caller would repeat the first start
+        for _ in poll_for(_JOURNAL_TIMEOUT):
+            if _has_journal(link) or link.ask("look").header["state"] != "running":
+                return
 
 
 class FirstStarts:
