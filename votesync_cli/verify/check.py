@@ -176,6 +176,7 @@ class _Checker:
             client_names=tuple(map(printable_text, self._tally.messages)),
             first_number=self._sessions.first_number,
             malformed="own" if has_own_format else self._classify_malformed_lines(),
+            has_leading_separator=end.has_leading_separator,
         )
         return add_notes(report, *self._notes, *self._tally.describe_constant_times())
 

@@ -310,6 +310,8 @@ def _explain_doubtful_count(facts: RunFacts) -> str:
     if chaos and 0 < file.senders < chaos.clients:
         text = f". But {chaos.clients} services were taken as clients, and the file has only {plural(file.senders, 'name')}."
         return f"{text} That is a mistake unless clients share a name, or the other services send nothing"
+    if file.has_damaged_lines:
+        return ". Others may be in the damaged lines"
     if file.has_uneven_numbers:
         return ". But their numbers are not consecutive, which is a mistake if the clients are meant to count"
     if facts.state.unanswered:

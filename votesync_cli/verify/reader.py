@@ -126,6 +126,7 @@ class FileEnd:
     open_round_line: int  # the first line of a last round without a separator, or 0
     torn: bytes | None = None  # an incomplete last line or block
     torn_line: int = 0  # the line at which `torn` begins; without it, the line after the last
+    has_leading_separator: bool = False  # before the first block, so the separators may begin the rounds
 
 
 def read_blocks(
@@ -191,6 +192,8 @@ class _Scanner:
         self.line = 1
         self.offset = 0
         self.round_line = 0  # the first line of the open round, or 0
+        self._has_blocks = False
+        self._has_leading_separator = False
         self._header: _Header | None = None
         self._batch = BlockBatch(0, 0, [], [], [], [], [b""], is_uniform=False)
 
@@ -200,6 +203,7 @@ class _Scanner:
         if batch is None:
             yield from self._parse_by_line(chunk)
             return
+        self._has_blocks = True
         if batch.gaps[-1]:
             self.round_line = 0
         elif batch.round_starts:
@@ -269,6 +273,7 @@ class _Scanner:
                 return
             yield Malformed(self.line - 1, self._header.text, LONE_HEADER, offset=self._header.offset)
             self._header = None
+        self._has_leading_separator |= not self._has_blocks and bool(_WRONG_SEPARATOR.match(line))
         header = _HEADER.match(line)
         if header is not None:
             if header[1] not in _NODE_IDS:
@@ -305,6 +310,7 @@ class _Scanner:
         problem = _describe_invalid_body(body)
         if problem:
             yield Malformed(line + 1, _BODY_PREFIX + body[:_QUOTED_BYTES], problem)
+        self._has_blocks = True
         self.round_line = self.round_line or line
         session, time, text = _split_body(body)
         batch = self._batch
@@ -342,7 +348,7 @@ class _Scanner:
         if self._header is not None:
             torn = self._header.text + b"\n" + torn
             torn_line = self._header.line
-        yield FileEnd(size, self.round_line, torn or None, torn_line)
+        yield FileEnd(size, self.round_line, torn or None, torn_line, self._has_leading_separator)
 
     def _is_valid_prefix(self, torn: bytes) -> bool:
         """Return True if a last line without a newline is the beginning of a valid line."""

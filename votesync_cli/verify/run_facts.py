@@ -144,6 +144,7 @@ def summarize_file(report: Report) -> FileFacts:
     # A first round has one message of each client. A file with more, and without a separator, has no rounds at all.
     lacks_separators = not report.rounds and report.blocks > report.sessions
     is_unread = report.malformed in ("unread", "own")
+    do_separators_end_rounds = not (lacks_separators or is_unread or report.has_leading_separator)
     return FileFacts(
         size=report.size,
         messages=report.blocks,
@@ -151,7 +152,7 @@ def summarize_file(report: Report) -> FileFacts:
         senders=report.sessions,
         by_client=by_client if sum(by_client.values()) == report.blocks else {},
         broken_rules=_list_broken_rules(report),
-        has_open_round=any(map(is_open_round, report.failed)) and not (lacks_separators or is_unread),
+        has_open_round=any(map(is_open_round, report.failed)) and do_separators_end_rounds,
         is_partly_checked=bool(report.unchecked_bytes or ("complete" in unchecked and report.blocks)),
         problems=[problem for problem in problems if problem != MAY_OVERLAP],
         untested_order=_explain_untested_order(report),

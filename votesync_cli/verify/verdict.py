@@ -272,6 +272,7 @@ class Report:
             "broken" messages, "unread" ones, or "extra" text between whole ones. It is "own" for a declared file in a
             format of the user's, which breaks no rule. Otherwise it is empty.
         first_number: The highest number with which a client begins to count its messages.
+        has_leading_separator: Whether a separator precedes the first message.
     """
 
     file: str
@@ -312,6 +313,7 @@ class Report:
     outcome_fields: Mapping[str, Any] = field(default_factory=dict, compare=False)
     malformed: str = ""
     first_number: int = 0
+    has_leading_separator: bool = False
 
     def __post_init__(self) -> None:
         given = Sentences(*(getattr(self, name) for name in Sentences._fields))

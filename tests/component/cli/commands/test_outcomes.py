@@ -27,6 +27,8 @@ GOOD = file_of(ROUNDS)
 UNSORTED = file_of([ROUNDS[0][::-1]])
 WITHOUT_VOTING = file_of([[row] for rows in ROUNDS for row in rows])
 WITHOUT_SEPARATORS = GOOD.replace(b"#" * 56 + b"\n", b"")
+LEADING_SEPARATORS = b"".join(b"#" * 56 + b"\n" + blocks(*rows) for rows in ROUNDS)
+TITLED_ROUNDS = LEADING_SEPARATORS.replace(b"#" * 56, b"--- rodada ---").replace(b"time:", b"tempo:")
 MIXED = re.sub(rb"(Mensagem.*\n)(Container.*\n)", rb"\2\1", GOOD, count=1)
 OVERWRITTEN = file_of(ROUNDS[:2]) + blocks(ROUNDS[2][0]) + b"ssage: 3\n" + b"#" * 56 + b"\n"
 RUNNING = {"client1": {"state": "running", "exit_code": None}}
@@ -97,6 +99,8 @@ RUNS = {
     "one message lacks its first line": (GOOD.replace(b"Container 1 \n", b"", 1), {}, 1, "mistake", "is broken"),
     "only the separators arrive": ((b"#" * 56 + b"\n") * 3, {}, 1, "mistake", "is broken"),
     "a title above the rounds": (b"Lab 3\n" + GOOD, {}, 1, "no-mistake", "Only the format differs"),
+    "a title above each round": (TITLED_ROUNDS, {}, 1, "order-not-tested", "Only the format differs"),
+    "separators begin the rounds": (LEADING_SEPARATORS, RUNNING, 1, "not-finished", "either done or hangs"),
     "the last message is overwritten": (OVERWRITTEN, {}, 1, "possible-mistake", "may have overwritten"),
     "one client's last message is lost": (file_of([*ROUNDS[:2], ROUNDS[2][:1]]), {}, 0, "no-mistake", "really sent fewer"),
     "the first round is lost": (file_of(ROUNDS[1:]), {}, 0, "no-mistake", "earlier ones may be missing"),
@@ -129,6 +133,11 @@ def test_a_report_in_markdown_does_not_begin_with_a_pass_after_a_crash(lab):
     set_up_run(lab, GOOD, CRASHED)
     lab.run("report", "--markdown", "run.md")
     assert "**UNFINISHED.**" in (lab.project.directory / "run.md").read_text("utf-8")
+
+
+def test_mixed_lines_are_not_taken_for_a_gap_in_a_clients_numbers(lab):
+    set_up_run(lab, file_of(ROUNDS[:1]) + MIXED[: MIXED.index(b"#")] + file_of(ROUNDS[2:]), {})
+    assert read_answers(read_totals(lab, 1)["answers"])[1].evidence.endswith("Others may be in the damaged lines")
 
 
 def test_a_file_without_separators_fails_only_complete(lab):
