@@ -154,13 +154,18 @@ def _check_stall(facts: RunFacts) -> Finding:
         proof = "the file ends within a round"
     elif not file.size:
         proof = f"the clients still {run}"
-    elif facts.expected_messages and not file.problems:  # if messages were lost, the clients may have sent them all
+    elif facts.expected_messages and _rules_out_loss(file):  # otherwise, the clients may have sent them all
         proof = "clients that still run have more to send"
     else:
         clients = "some clients" if state.finished_clients else "the clients"
         text = f"{clients} still {run}, but {pause}. If they {have} more to send, the run {hangs}"
         return Finding(Reply.NOT_TESTED, text, Severity.IDLE)
     return Finding(Reply.NO, f"the run {hangs}: {pause}, and {proof}", Severity.UNFINISHED)
+
+
+def _rules_out_loss(file: FileFacts) -> bool:
+    """Return whether a lost message would have shown in the file, and none does."""
+    return not file.problems and (file.is_lossless or file.is_numbered or file.most_messages <= file.senders)
 
 
 def _check_end_of_chaos(facts: RunFacts, chaos: ChaosFacts) -> Findings:

@@ -67,6 +67,7 @@ ANSWERS = {
     "a single tested write": (CORRECT, FINISHED, {"chaos": SLOW._replace(tested_writes=1)}, "yy-yy", SLOW_PASS),
     "ENTER lines of a calm run": (make_report(PASSED, NUMBERED, SECTIONS, **EVEN), FINISHED, {}, "yy-yy", PASSES),
     "too few lines in any format": (OWN_FORMAT, FINISHED, {"expected_messages": 5}, "-n--n", UNFINISHED),
+    "a loss or a hang in any format": (OWN_FORMAT, STALLED, {"expected_messages": 5}, "-n--n", UNFINISHED),
     "a crash in any format": (OWN_FORMAT, CRASHED, {}, "n---n", UNFINISHED),
     "mixed lines": (make_report(UNFRAMED, PASSED, malformed="mixed"), FINISHED, {}, "y-ny-", MISTAKE),
     "half a message": (make_report(UNFRAMED, PASSED, malformed="broken"), FINISHED, {}, "yn-y-", MISTAKE),

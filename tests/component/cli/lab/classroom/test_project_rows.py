@@ -77,7 +77,7 @@ def test_clients_that_never_exit_cost_nothing_with_the_required_messages():
 
 
 def test_a_hang_is_named_first_although_votesync_does_not_know_the_client():
-    rows = [build_row(messages=12, format_differences=["line 3: an empty line"])]
+    rows = [build_row(messages=12, is_numbered=True, format_differences=["line 3: an empty line"])]
     run = SCRIPT["summarize_calm_run"](rows, 30, RUNNING, ["client"], idle_seconds=20)
     assert SCRIPT["format_feedback"](run).splitlines()[2].startswith("Starts and runs? No: the run hangs")
 
