@@ -82,7 +82,12 @@ def add_outcome(report: Report, run_evidence: RunEvidence, evidence: Evidence, *
     advice = ""
     if project and (facts.untested_code or older_lines):
         advice = advise_fresh_start(project.directory)
-    elif facts.chaos and facts.chaos.stops_clients and (state.running_clients or not state.finished_clients):
+    elif (
+        facts.chaos
+        and facts.chaos.stops_clients
+        and not state.needs_no_clients
+        and (state.running_clients or not state.finished_clients)
+    ):
         advice = "chaos has ended its test by stopping the clients. A crash that follows from that does not count."
     elif project and report.is_empty:
         advice = _advise_on_empty_file(report, run_evidence, project)

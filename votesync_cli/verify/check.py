@@ -137,6 +137,7 @@ class _Checker:
         self._allows_no_space = evidence.node_kind.is_hand_written or (evidence.is_bare and not evidence.histories)
         self._tally = ClientTally()
         self._has_mixed_blocks = False
+        self._has_own_format = False
 
     def run(
         self, size: int | None, progress: Callable[[int], None] | None, observers: Sequence[Callable[[BlockBatch], None]]
@@ -144,8 +145,8 @@ class _Checker:
         """Read the file and return the report."""
         started = time.monotonic()
         end = self._read_file(size, progress, observers)
-        has_own_format = self._evidence.allows_own_format and end.size > 0 and not self._framing.blocks
-        if has_own_format:
+        self._has_own_format = self._evidence.allows_own_format and end.size > 0 and not self._framing.blocks
+        if self._has_own_format:
             self._framing = FramingChecker()
             self._histories = None
             end = FileEnd(end.size, 0, torn_line=count_lines(self._file, end.size) + 1)
@@ -153,7 +154,7 @@ class _Checker:
         unchecked_bytes = 0
         if extra_bytes and self._evidence.recorded_size is not None:
             unchecked_bytes = extra_bytes
-            if not has_own_format:
+            if not self._has_own_format:
                 self._check_framing_after(end)
         self._explain_framing()
         verdicts = self._make_verdicts(self._finish_rules(end, is_growing=extra_bytes > 0))
@@ -175,7 +176,7 @@ class _Checker:
             message_counts=tuple(self._tally.messages.values()),
             client_names=tuple(map(printable_text, self._tally.messages)),
             first_number=self._sessions.first_number,
-            malformed="own" if has_own_format else self._classify_malformed_lines(),
+            malformed="own" if self._has_own_format else self._classify_malformed_lines(),
             has_leading_separator=end.has_leading_separator,
         )
         return add_notes(report, *self._notes, *self._tally.describe_constant_times())
@@ -272,7 +273,8 @@ class _Checker:
         results.append(self._finish_session_order(end.size))
         results += self._finish_rules_of_nodes()
         is_none_lost = any(each.rule == "no-loss" and each.coverage.is_complete and not each.findings.count for each in results)
-        if evidence.sections is not None and not is_none_lost and not is_growing:  # the logs were read after `end.size`
+        is_count_known = not (self._has_own_format or is_growing)  # the logs were read after `end.size`
+        if evidence.sections is not None and is_count_known and not is_none_lost:
             self._note_possible_loss(describe_extra_sections(evidence.sections, self._framing))
         synced_sizes = {}
         if evidence.journals:
@@ -331,7 +333,11 @@ class _Checker:
         results = {result.rule: result for result in self._votes.finish()} if self._votes else {}
         if (printed := self._evidence.sections) is not None:
             by_sections, note = check_sections(
-                printed, self._framing, self._evidence.histories, is_mixed=self._has_mixed_blocks
+                printed,
+                self._framing,
+                self._evidence.histories,
+                is_mixed=self._has_mixed_blocks,
+                has_own_format=self._has_own_format,
             )
             exemption = EXEMPTION_WITHOUT_PEERS if self._evidence.node_kind.has_assumed_roles else printed.exemption
             if by_sections.findings.count and exemption:

@@ -354,7 +354,7 @@ def check_writers(facts: RunFacts) -> Findings:
         yield Finding(Reply.NOT_TESTED, f"{text}. {gaps}" if gaps else text)
     elif chaos and chaos.tested_writes:
         writers = f" of {plural(chaos.tested_writers, 'node')}" if chaos.tested_writers else ""  # older records lack it
-        text = f"in {plural(chaos.tested_writes, 'tested write')}{writers}, no second node opened the file"
+        text = f"in {plural(chaos.tested_writes, 'tested write')}{writers}, no second node opened the file for writing"
         yield Finding(Reply.YES, f"{text}. {gaps}" if gaps else text)
     elif gaps:
         yield Finding(Reply.NOT_TESTED, gaps[0].lower() + gaps[1:])
