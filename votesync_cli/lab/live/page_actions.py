@@ -9,7 +9,7 @@ from votesync_cli.cluster.deploy.readiness import agreed_leader
 from votesync_cli.cluster.engines.context import open_project
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.polling import poll_for
-from votesync_cli.errors import CommandFailed
+from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.majority import includes_majority
@@ -99,7 +99,7 @@ def _recover(global_options: GlobalOptions) -> str:
     for command in ("unpause", "start"):
         try:
             list(apply_action(global_options, command, ["all"], may_skip_all=True))
-        except CommandFailed as error:
+        except VotesyncError as error:
             failures.append(error)
     with open_project(global_options) as (_, project):
         can_have_faults = project.node_kind.has_admin_socket

@@ -6,7 +6,7 @@ from tests.support.cli import votesync
 from tests.support.memory_engine import MemoryEngine
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.context import read_project
-from votesync_cli.errors import CommandFailed
+from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.live.page_actions import run_action
 
@@ -25,11 +25,12 @@ def engine(options, monkeypatch):
     return engine
 
 
-def test_a_node_that_stays_paused_is_reported_after_the_others_are_started(engine, options):
+@pytest.mark.parametrize("error", [CommandFailed, EnvironmentFault])
+def test_a_node_that_stays_paused_is_reported_after_the_others_are_started(engine, options, error):
     engine.pause(None, "cluster_sync_1")
     engine.kill(None, "cluster_sync_2")
-    engine.faults["unpause cluster_sync_1"] = CommandFailed("It stays paused.", "Try again.")
-    with pytest.raises(CommandFailed, match="It stays paused"):
+    engine.faults["unpause cluster_sync_1"] = error("It stays paused.", "Try again.")
+    with pytest.raises(error, match="It stays paused"):
         run_action(options, "recover", [])
     assert [each.state for each in engine.observe(None)] == ["paused", "running", "running"]
 
