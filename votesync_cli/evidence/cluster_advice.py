@@ -31,7 +31,7 @@ def _may_work(node: NodeStatus) -> bool:
 def describe_ability_to_write(nodes: Sequence[NodeStatus]) -> str:
     """Say whether the cluster can write. The sentence names no role, because programs search the table for those."""
     healthy = sum(node.is_healthy for node in nodes)
-    running = sum(node.state == "running" for node in nodes)
+    running = sum(node.state == "running" or node.has_running_replicas for node in nodes)
     if running and not any(node.kind.is_built_in or node.report.role_name for node in nodes):  # they may need all, or only one
         return f"Your nodes do not report whether the cluster can write. Ready: {healthy} of {len(nodes)}."
     if is_majority(healthy, len(nodes)):

@@ -39,5 +39,6 @@ def test_a_failed_replica_of_compose_does_not_shield_the_others(make_cluster, ba
     docker("stop", ids[2])
     assert run("start", "peer") == ["running"] * 3
     fail_one_replica(7)
+    assert "Your nodes do not report" in votesync(cluster.directory, "status", code=1, **cluster.variables).stdout
     votesync(cluster.directory, "down", **cluster.variables)
     assert log.read_text("utf-8").count("stopped") == 5

@@ -48,11 +48,18 @@ def list_changes(
     changes = []
     for step in expected:
         kind = _name_change(old.get(step.service), new.get(step.service))
-        if kind == step.kind:
+        if kind == step.kind or _has_resumed_replicas(step, old.get(step.service), new.get(step.service)):
             changes.append(step)
         else:
             changes.append(Operation(kind, step.service, step.role, _OTHER_SETTINGS if kind == "recreate" else ""))
     return [step for step in changes if step.kind != "nothing"]
+
+
+def _has_resumed_replicas(step: Operation, old: ServiceState | None, new: ServiceState | None) -> bool:
+    """The container that stands for a service does not show that, and may be another one afterwards."""
+    return (
+        step.kind in {"start", "unpause"} and old is not None and new is not None and old.replica_states != new.replica_states
+    )
 
 
 def _name_change(old: ServiceState | None, new: ServiceState | None) -> OperationKind:

@@ -12,9 +12,10 @@ from itertools import groupby
 from typing import Literal
 
 from votesync_cli.cluster.deploy.recreation import Cause, Recreation, find_recreations
-from votesync_cli.cluster.engines.base import ServiceState
+from votesync_cli.cluster.engines.base import ACTIVE_STATES, ServiceState
 from votesync_cli.cluster.project.dependencies import COMPLETED, LINKED, DependencyGraph
 from votesync_cli.cluster.project.services import ComposeProject, Service
+from votesync_cli.result import plural
 
 OperationKind = Literal["create", "start", "unpause", "recreate", "remove", "stop", "pause", "nothing"]
 
@@ -125,7 +126,11 @@ def _plan_service(service: Service, existing: ServiceState | None, placement: st
     # its settings cannot be compared.
     if recreation is not None and not (has_finished and recreation.cause in {Cause.CHANGED, Cause.UNKNOWN}):
         return plan_recreation(service, recreation)
-    match existing.state:
+    states = existing.replica_states or (existing.state,)
+    active = sum(state in ACTIVE_STATES for state in states)
+    match "paused" if "paused" in states else existing.state:
+        case "running" if active < service.replicas:
+            return step("start", f"it has {plural(active, 'running replica')} instead of {service.replicas}")
         case "running" | "restarting" | "unreachable":
             return step("nothing", f"already {existing.state}", existing.state)
         case "paused":

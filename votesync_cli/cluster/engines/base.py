@@ -136,6 +136,7 @@ class NodeStatus:
     port_wait: PortWait = "required"
     ports: OpenPorts | None = field(default=None, repr=False, compare=False)
     has_host_problem: bool = False  # then no command can start it
+    has_running_replicas: bool = False  # although `state` is that of one that has failed
     report: NodeReport = field(init=False, repr=False, compare=False)
 
     def __post_init__(self) -> None:

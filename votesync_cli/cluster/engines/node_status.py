@@ -23,6 +23,7 @@ from votesync_cli.cluster.engines.open_ports import (
 from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject, NodeKind, Service
 from votesync_cli.errors import CommandFailed, VotesyncError
+from votesync_cli.escapes import escape_codes
 from votesync_cli.progress import print_progress
 
 _ELECTION_SECONDS = 3.0
@@ -183,7 +184,8 @@ def _build_status(node: ServiceState, answer: StatusAnswer | None, error: Votesy
         problem = "killed for lack of memory; raise its `mem_limit` in the compose file, or free some memory"
     else:
         problem = f"{node.problem} {node.remedy}".strip() or no_response_reason(node.state)
-    return NodeStatus(node.service, node.id, node.state, None, problem, kind, has_host_problem=bool(node.problem))
+    status = NodeStatus(node.service, node.id, node.state, None, problem, kind, has_host_problem=bool(node.problem))
+    return replace(status, has_running_replicas="running" in node.replica_states)
 
 
 def _mark_healthy(node: NodeStatus) -> NodeStatus:
@@ -206,9 +208,11 @@ def observe_nodes(engine: Engine, project: ComposeProject) -> list[ServiceState]
     """
     nodes = {service.service: service for service in engine.observe(project) if service.role == "node"}
     if not nodes:
-        raise CommandFailed(
-            f"Project {project.name} has no nodes on the {engine.name} engine.", f"Start them with {format_retry()}."
-        )
+        advice = f"Start them with {format_retry()}."
+        swarm = engine.hosts.inspect_hosts(project) if engine.hosts else None
+        if swarm and swarm.is_later and swarm.other_directory:  # after `up` here, `down -v` could erase that cluster
+            advice = f"Start them in {escape_codes(str(swarm.other_directory))}, which runs the cluster now."
+        raise CommandFailed(f"Project {project.name} has no nodes on the {engine.name} engine.", advice)
     return [nodes.get(node.name) or ServiceState(node.name, "node", node.id, "absent") for node in project.nodes]
 
 

@@ -3,6 +3,7 @@
 import json
 import os
 import runpy
+from dataclasses import replace
 from threading import Event
 
 import pytest
@@ -11,6 +12,9 @@ import yaml
 from tests.support.cli import ROOT, votesync
 from tests.support.printing_nodes import open_nodes
 from tests.support.verify_builders import file_of, good_rounds, write_histories
+from votesync_cli.cluster.deploy.composed_steps import list_changes
+from votesync_cli.cluster.deploy.plan import list_steps
+from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.docker.create import Isolation, needs_adaptation
 from votesync_cli.cluster.engines.docker.labels import NUMBER, choose_replica
 from votesync_cli.cluster.engines.open_ports import OpenPorts, find_missing_port
@@ -83,6 +87,25 @@ def test_the_services_that_can_write_the_file_are_the_nodes(tmp_path, service, r
 )
 def test_votesync_creates_the_containers_only_if_the_nodes_need_that_to_write(tmp_path, isolation, is_adapted):
     assert needs_adaptation(read(tmp_path), isolation) is is_adapted
+
+
+@pytest.mark.parametrize(
+    ("states", "kind"),
+    [
+        (("running",) * 3, "nothing"),
+        (("running",) * 2, "start"),
+        ((), "start"),
+        (("exited", "running", "running"), "start"),
+        (("running", "paused", "running"), "unpause"),
+    ],
+)
+def test_up_makes_all_replicas_run_and_reports_that(tmp_path, states, kind):
+    project = read(tmp_path, {"a": WRITER | {"scale": 3}})
+    before = ServiceState("a", "node", 0, "running", container="second", replica_states=states)
+    steps = list_steps(project, [before], {})
+    assert [step.kind for step in steps] == [kind]
+    changes = list_changes(steps, [before], [replace(before, replica_states=("running",) * 3)])
+    assert changes == [step for step in steps if kind != "nothing"]
 
 
 def test_one_service_with_replicas_is_a_cluster_that_only_compose_starts(tmp_path):
@@ -189,6 +212,15 @@ def test_chaos_in_a_pipe_counts_the_lines_of_the_users_format(lab):
     lab.project.output.write_bytes(b"a\nb\nc\n")
     done = votesync(lab.project.directory, "chaos", "--kinds", "slow", "--for", "0.1s", "--drain", "0.1s", code=3)
     assert "The file has 3 lines." in done.stdout.splitlines()
+
+
+@pytest.mark.parametrize(("second_start", "writers"), [(3, "not tested"), (1, "probably not")], ids=["a lock", "an overlap"])
+def test_critical_sections_are_judged_without_counting_lines_of_the_users_format(lab, second_start, writers):
+    lab.project.output.write_bytes(b"2\n")
+    for name, start in ("a", 0), ("b", second_start):
+        lab.printed[name] = [f"ENTER 179755354{start}.5", f"LEAVE 179755354{start + 2}.5"]
+    answers = {each["question"]: each["answer"] for each in verify(lab)["answers"]}
+    assert (answers["every_message"], answers["one_writer"]) == ("not tested", writers)
 
 
 def test_every_rule_applies_to_the_assignments_format(lab):

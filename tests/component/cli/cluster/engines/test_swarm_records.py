@@ -23,6 +23,7 @@ from votesync_cli.cluster.engines import cluster_id, selection
 from votesync_cli.cluster.engines.context import open_engine, read_project
 from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable
 from votesync_cli.cluster.engines.journal_facts import find_journal_place
+from votesync_cli.cluster.engines.node_status import observe_nodes
 from votesync_cli.cluster.engines.swarm import labels
 from votesync_cli.cluster.engines.swarm.connection import connect_supervisor
 from votesync_cli.cluster.engines.swarm.deployed import SwarmService
@@ -34,7 +35,7 @@ from votesync_cli.cluster.project import journals, recovery, uploads
 from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.journal_place import Place
 from votesync_cli.cluster.project.state import Intent, ProjectState
-from votesync_cli.errors import CheckFailed, EnvironmentFault, TimedOut
+from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, TimedOut
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.remove import remove_cluster
@@ -576,6 +577,8 @@ def test_an_abandoned_directory_is_sent_to_the_one_that_runs_the_cluster(swarm, 
     assert diagnosis.explanation == f"The cluster was restored or recovered, and is now run from {restored.directory}."
     assert diagnosis.next_step.startswith("Use that directory. Only if it is gone, take the cluster over with `votesync up")
     assert not engine.inspect_hosts(restored).is_later
+    stop(engine, restored)
+    assert pytest.raises(CommandFailed, observe_nodes, engine, abandoned).value.hint.startswith("Start them in ")
 
 
 def test_a_directory_that_up_would_refuse_is_not_advised_to_take_over(engine, tmp_path):
