@@ -46,7 +46,7 @@ def test_a_cluster_runs_on_three_hosts_and_gets_new_keys_after_a_leak(three, lab
     lab.finish()
     assert "`votesync down -v" in Lab(three, lab.directory.parent / "new", lab.directory.name).fail("restore", archive)
     assert "no confirmed copy" in lab.back_up().fail("down", "-v")
-    assert "removed the journals" in lab.votesync("down", "-v")
+    assert "gave up the journals" in lab.votesync("down", "-v")
     assert three.docker(1, "service", "ls", "--quiet") == ""
 
 

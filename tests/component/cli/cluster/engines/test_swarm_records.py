@@ -578,14 +578,14 @@ def test_an_abandoned_directory_is_sent_to_the_one_that_runs_the_cluster(swarm, 
     assert diagnosis.next_step.startswith("Use that directory. Only if it is gone, take the cluster over with `votesync up")
     assert not engine.inspect_hosts(restored).is_later
     stop(engine, restored)
-    assert pytest.raises(CommandFailed, observe_nodes, engine, abandoned).value.hint.startswith("Start them in ")
+    with pytest.raises(CommandFailed, check=lambda error: error.hint.startswith(f"Start them in {restored.directory}")):
+        observe_nodes(engine, abandoned)
 
 
 def test_a_directory_that_up_would_refuse_is_not_advised_to_take_over(engine, tmp_path):
     restored = describe(tmp_path / "restored", generation=1, clients=3)
     start(engine, restored)
-    trial = back_up(restored)
-    engine.restore_records(trial)
+    engine.restore_records(trial := back_up(restored))
     cluster_id.mark_as_separate(trial, "7e57")
     assert diagnose_project(engine, trial, statuses=()).next_step == "Use that directory."
 
