@@ -87,7 +87,7 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None, idle: Idl
         running = sum(client.state not in EXITED_STATES for client in clients)
         if nodes and not failed:
             return replace(summary, page=("All nodes have finished.",))
-        if clients and not running:
+        if idle is None or (clients and not running):  # a restart policy may have started the nodes again
             return summary
         rest = f", with {plural(running, 'client')} still running" if running else ""
         return replace(summary, page=(f"{project.output.name} has not grown for {idle:g}s{rest}.", *summary.page[1:]))

@@ -16,7 +16,7 @@ from votesync_cli.cluster.deploy.composed_steps import list_changes
 from votesync_cli.cluster.deploy.plan import list_steps
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.docker.create import Isolation, needs_adaptation
-from votesync_cli.cluster.engines.docker.labels import NUMBER, choose_replica
+from votesync_cli.cluster.engines.docker.labels import NUMBER, choose_replica, update_state
 from votesync_cli.cluster.engines.open_ports import OpenPorts, find_missing_port
 from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.compose.file import load
@@ -249,6 +249,13 @@ def test_the_local_engine_names_the_variable_as_the_reason_for_its_refusal(tmp_p
     refusal = votesync(tmp_path, "up", "--engine", "local", code=2).stderr
     assert "VOTESYNC_OUTPUT names a file that the nodes reach through their mounts" in refusal
     assert "PEERS" not in refusal
+
+
+@pytest.mark.parametrize(("code", "chosen"), [(0, "2"), (3, "1")])
+def test_a_replica_that_exits_after_it_was_listed_ends_the_service_only_if_it_has_failed(code, chosen):
+    first, second = ({"State": "running", "Status": "Up", "Labels": {NUMBER: number}} for number in "12")
+    first = update_state(first, {"Status": "exited", "ExitCode": code})
+    assert choose_replica([first, second], prefers_failed=True)["Labels"][NUMBER] == chosen
 
 
 def test_wait_fails_if_a_node_has(lab):

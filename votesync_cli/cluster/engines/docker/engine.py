@@ -464,10 +464,12 @@ class DockerEngine(Engine, Containers, Processes):
         self, project: ComposeProject, replicas: Sequence[Summary], network_ids: Sequence[str], *, asks_compose: bool
     ) -> ServiceState | None:
         """Return the state of the service that has these containers, or None if it is neither a node nor a client."""
+        inspections = {each["Id"]: self._api.inspect_container(each["Id"]) for each in replicas}
+        replicas = [labels.update_state(each, inspections[each["Id"]]["State"]) for each in replicas]
         summary = labels.choose_replica(replicas, prefers_failed=bool(project.declared_file))
         name = labelled_service(summary)
         reachable = self._shares_kernel and not self.rootless
-        inspected = self._api.inspect_container(summary["Id"])
+        inspected = inspections[summary["Id"]]
         inspected["Config"]["Labels"] = {**(inspected["Config"].get("Labels") or {}), **summary["Labels"]}  # the recorded ones
         mounts = [mount for service in project.services if service.name == name and reachable for mount in service.volumes]
         network = labels.network_name(project)
@@ -476,7 +478,7 @@ class DockerEngine(Engine, Containers, Processes):
         state = parse_container_state(project, inspected, facts, reachable=reachable, compose_hashes=hashes)
         if not (state and replicas[1:]):
             return state
-        pids = [(labels.name_replica(each), self._api.inspect_container(each["Id"])["State"]["Pid"]) for each in replicas]
+        pids = [(labels.name_replica(each), inspections[each["Id"]]["State"]["Pid"]) for each in replicas]
         return replace(state, replica_pids=tuple(pids), replica_states=tuple(each["State"] for each in replicas))
 
     def logs(

@@ -203,6 +203,12 @@ def name_replica(summary: Mapping[str, Any]) -> str:
     return f"{labelled_service(summary)}#{summary['Labels'].get(NUMBER)}"
 
 
+def update_state(summary: Mapping[str, Any], state: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a summary with the `state` of a later inspection. The container may have exited since it was listed."""
+    status = f"Exited ({state['ExitCode']})" if state["Status"] == "exited" else summary.get("Status")
+    return {**summary, "State": state["Status"], "Status": status}
+
+
 def choose_replica(summaries: Iterable[Mapping[str, Any]], *, prefers_failed: bool = False) -> Mapping[str, Any]:
     """Return the container that stands for a service: one that runs, then the one with the lowest number, then the newest.
 
