@@ -76,6 +76,7 @@ class Evidence:
     has_assumed_kind: bool = False  # a vote log or a directory is given, but nothing in it shows the built-in node
     session_noun: str = "session"  # the user's word for it
     client_starts: ClientStarts = field(default_factory=ClientStarts)
+    nodes_started_at: float = 0.0  # Unix time of their last start, if that is known
 
     @property
     def may_be_custom(self) -> bool:
@@ -265,6 +266,8 @@ class _Checker:
         results = [self._framing.finish(), self._order.finish(self._framing, self._notes)]
         recorded_size = evidence.recorded_size or 0
         hint = (evidence.unfinished_hint or STOP_HINT) if evidence.may_be_custom else RESTART_HINT
+        if evidence.may_be_custom and end.has_leading_separator:
+            hint = "The file begins with a separator. Write each one after its round, and not before it."
         results.append(self._framing.check_end(end, is_growing=is_growing, recorded_size=recorded_size, hint=hint))
         if histories := self._histories:
             results += histories.finish()
@@ -332,12 +335,9 @@ class _Checker:
         """Return the results of `majority` and `one-writer`, as far as the nodes have logged votes or printed sections."""
         results = {result.rule: result for result in self._votes.finish()} if self._votes else {}
         if (printed := self._evidence.sections) is not None:
+            since = round(self._evidence.nodes_started_at * 1e6) if self._has_own_format else None
             by_sections, note = check_sections(
-                printed,
-                self._framing,
-                self._evidence.histories,
-                is_mixed=self._has_mixed_blocks,
-                has_own_format=self._has_own_format,
+                printed, self._framing, self._evidence.histories, is_mixed=self._has_mixed_blocks, since=since
             )
             exemption = EXEMPTION_WITHOUT_PEERS if self._evidence.node_kind.has_assumed_roles else printed.exemption
             if by_sections.findings.count and exemption:

@@ -31,19 +31,20 @@ EXEMPTION_WITHOUT_PEERS = "An overlap fails `one-writer` only if the nodes have 
 
 
 def check_sections(
-    printed: PrintedSections, file: FramingChecker, histories: Histories | None, *, is_mixed: bool, has_own_format: bool = False
+    printed: PrintedSections, file: FramingChecker, histories: Histories | None, *, is_mixed: bool, since: float | None = None
 ) -> tuple[RuleResult, Note | None]:
     """Return the result of `one-writer` for a file that has been read, and a note if it is no failure.
 
     Nodes keep their logs when a file is deleted, so only the overlaps since this file began are violations.
     A section does not say what was written in it. Each one counts for one message, so that lost output never gives a PASS.
     If the file `is_mixed`, its own lines show that two writes overlapped, and the note says what the sections add to that.
-    A file that `has_own_format` does not say when it began, so every overlap counts.
+    For a file whose format cannot show when it began, `since` says from when overlaps count, in Unix microseconds.
     """
     total = len(printed.sections)
     overlaps = find_overlaps(printed.sections)
     file_start = _find_file_start(file, histories) if overlaps else None
-    since = 0 if has_own_format else file_start or _count_back(printed.sections, file)
+    if since is None:
+        since = file_start or _count_back(printed.sections, file)
     findings = Violations()
     obstacle = printed.obstacle
     if own := [overlap for overlap in overlaps if overlap.intruder.start >= since]:

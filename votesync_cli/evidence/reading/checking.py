@@ -20,6 +20,7 @@ from votesync_cli.cluster.project.services import JOURNAL_DIR
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.earlier_runs import read_vote_logs
+from votesync_cli.evidence.reading.earlier_starts import find_last_start
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
 from votesync_cli.evidence.reading.sections import read_printed_sections
 from votesync_cli.evidence.reading.stall import describe_run
@@ -169,6 +170,7 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
         has_assumed_kind=not (has_known_nodes or journals or votes.has_built_in_node),
         session_noun=run_evidence.node_names.session_noun,
         client_starts=_find_client_starts(run_evidence),
+        nodes_started_at=find_last_start(run_evidence),
         is_original=run_evidence.is_original,
         is_project=run_evidence.is_live and not run_evidence.overrides.journals,
         node_kind=run_evidence.node_kind,

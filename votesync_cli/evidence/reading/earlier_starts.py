@@ -25,14 +25,19 @@ def describe_older_lines(report: Report, run_evidence: RunEvidence, evidence: Ev
     return f"The lines before line {first_new} are from an earlier start." if first_new > 1 else ""
 
 
+def find_last_start(run_evidence: RunEvidence) -> float:
+    """Return when the nodes were last started, as a Unix time; 0 if that is not known."""
+    run = run_evidence.run or next(reversed(run_evidence.earlier_runs), None)
+    starts = [each.started_at for each in run_evidence.services if each.role == "node" and not each.restarts]
+    return min(filter(None, starts), default=run.started.timestamp() if run else 0.0)
+
+
 def _has_older_line(verdict: Verdict, run_evidence: RunEvidence, evidence: Evidence) -> bool:
     """Return whether any line of a rule's first violation was written or printed before the last start."""
     history = run_evidence.file_history
     run = run_evidence.run or next(reversed(run_evidence.earlier_runs), None)
     if verdict.rule == "one-writer" and evidence.sections and (overlaps := find_overlaps(evidence.sections.sections)):
-        starts = [each.started_at for each in run_evidence.services if each.role == "node" and not each.restarts]
-        started_at = min(filter(None, starts), default=run.started.timestamp() if run else 0.0)
-        return overlaps[-verdict.violations :][0].intruder.start < started_at * 1e6
+        return overlaps[-verdict.violations :][0].intruder.start < evidence.nodes_started_at * 1e6
     first_new = history.find_first_new_line()
     if run and sum(start.starts_clients for start in run.starts) > 1:  # the edit may have been in the client
         first_new = max([first_new, *(line for line, _ in history.locate_starts())])

@@ -214,8 +214,13 @@ def test_chaos_in_a_pipe_counts_the_lines_of_the_users_format(lab):
     assert "The file has 3 lines." in done.stdout.splitlines()
 
 
-@pytest.mark.parametrize(("second_start", "writers"), [(3, "not tested"), (1, "probably not")], ids=["a lock", "an overlap"])
-def test_critical_sections_are_judged_without_counting_lines_of_the_users_format(lab, second_start, writers):
+@pytest.mark.parametrize(
+    ("second_start", "last_start", "writers"),
+    [(3, 0, "not tested"), (1, 0, "probably not"), (1, 9, "not tested")],
+    ids=["a lock", "an overlap", "an overlap before the last start"],
+)
+def test_critical_sections_are_judged_without_counting_lines_of_the_users_format(lab, second_start, last_start, writers):
+    lab.change_all(started_at=1797553540 + last_start)
     lab.project.output.write_bytes(b"2\n")
     for name, start in ("a", 0), ("b", second_start):
         lab.printed[name] = [f"ENTER 179755354{start}.5", f"LEAVE 179755354{start + 2}.5"]

@@ -135,6 +135,11 @@ def test_a_report_in_markdown_does_not_begin_with_a_pass_after_a_crash(lab):
     assert "**UNFINISHED.**" in (lab.project.directory / "run.md").read_text("utf-8")
 
 
+def test_separators_that_begin_the_rounds_are_named_as_the_cause_of_an_open_round(lab):
+    set_up_run(lab, LEADING_SEPARATORS, RUNNING)
+    assert "Write each one after its round" in show(lab, code=1)
+
+
 def test_mixed_lines_are_not_taken_for_a_gap_in_a_clients_numbers(lab):
     set_up_run(lab, file_of(ROUNDS[:1]) + MIXED[: MIXED.index(b"#")] + file_of(ROUNDS[2:]), {})
     assert read_answers(read_totals(lab, 1)["answers"])[1].evidence.endswith("Others may be in the damaged lines")
