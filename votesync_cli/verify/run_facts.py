@@ -123,7 +123,9 @@ class RunFacts(NamedTuple):
     def to_json(self) -> dict[str, Any]:
         """Return the field `facts` of `--json`."""
         chaos = self.chaos._asdict() if self.chaos else None
-        return self._asdict() | {"file": self.file._asdict(), "state": self.state._asdict(), "chaos": chaos}
+        rules = self.file.broken_rules
+        file = self.file._asdict() | {"broken_rules": list(rules.values()), "rule_names": list(rules)}  # a list, as in 0.17.0
+        return self._asdict() | {"file": file, "state": self.state._asdict(), "chaos": chaos}
 
     @classmethod
     def from_json(cls, row: Mapping[str, Any]) -> RunFacts:
@@ -131,7 +133,9 @@ class RunFacts(NamedTuple):
         chaos = ChaosFacts(**row["chaos"]) if row["chaos"] else None
         if chaos and "delays_writes" not in row["chaos"]:  # up to 0.17.0
             chaos = chaos._replace(delays_writes=chaos.required_delays > 0)
-        return cls(**{**row, "file": FileFacts(**row["file"]), "state": RunState(**row["state"]), "chaos": chaos})
+        file = dict(row["file"])
+        file["broken_rules"] = dict(zip(file.pop("rule_names", file["broken_rules"]), file["broken_rules"], strict=True))
+        return cls(**{**row, "file": FileFacts(**file), "state": RunState(**row["state"]), "chaos": chaos})
 
 
 def summarize_file(report: Report) -> FileFacts:
