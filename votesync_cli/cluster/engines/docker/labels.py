@@ -205,7 +205,7 @@ def name_replica(summary: Mapping[str, Any]) -> str:
 
 def update_state(summary: Mapping[str, Any], state: Mapping[str, Any]) -> dict[str, Any]:
     """Return a summary with the `state` of a later inspection. The container may have exited since it was listed."""
-    status = f"Exited ({state['ExitCode']})" if state["Status"] == "exited" else summary.get("Status")
+    status = f"Exited ({state.get('ExitCode', 0)})" if state["Status"] == "exited" else summary.get("Status")
     return {**summary, "State": state["Status"], "Status": status}
 
 
