@@ -6,8 +6,8 @@ from tests.released import record
 from tests.released.replay import RELEASES, cases
 from tests.released.versions import ROOT
 
-# The keys of the objects with these endings are what has happened so far, or names of sessions.
-VARYING = (".counters", ".votes.states", ".order.clients", ".messages_by_client", ".facts.file.by_client")
+VARYING = {".counters", ".votes.states", ".order.clients"}  # their keys are what has happened so far, or names of sessions
+VARYING |= {f"{row}.{field}" for row in ("", ".verdict[]") for field in ("messages_by_client", "facts.file.by_client")}
 
 
 def find_lost_fields(then, today):
@@ -19,7 +19,7 @@ def find_lost_fields(then, today):
         if path in today:
             if not {*types} & {*today[path]} and ["NoneType"] not in (types, today[path]):
                 lost.append(path)
-        elif "dict" in holder and not path.endswith(("[]", "<n>")) and not parent.endswith(VARYING):
+        elif "dict" in holder and not path.endswith(("[]", "<n>")) and parent not in VARYING:
             lost.append(path)
     return lost
 
