@@ -276,7 +276,8 @@ class _Checker:
         results.append(self._finish_session_order(end.size))
         results += self._finish_rules_of_nodes()
         is_none_lost = any(each.rule == "no-loss" and each.coverage.is_complete and not each.findings.count for each in results)
-        is_count_known = not (self._has_own_format or is_growing)  # the logs were read after `end.size`
+        # The user's format has no messages to count. If the file grows, the logs were read after `end.size`.
+        is_count_known = not (self._has_own_format or is_growing)
         if evidence.sections is not None and is_count_known and not is_none_lost:
             self._note_possible_loss(describe_extra_sections(evidence.sections, self._framing))
         synced_sizes = {}

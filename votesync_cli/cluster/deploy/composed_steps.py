@@ -56,7 +56,7 @@ def list_changes(
 
 
 def _has_resumed_replicas(step: Operation, old: ServiceState | None, new: ServiceState | None) -> bool:
-    """The container that stands for a service does not show that, and may be another one afterwards."""
+    """Return whether a step has started or unpaused replicas. The one container that stands for them may not show that."""
     return (
         step.kind in {"start", "unpause"} and old is not None and new is not None and old.replica_states != new.replica_states
     )
