@@ -107,8 +107,7 @@ def wait_for_recovery(
     statuses = partial(query_node_statuses, engine, project, 2.0, are_starting=only_listen)
 
     def file_size() -> int:
-        if engine.hosts:
-            engine.hosts.fetch_files(project)
+        engine.fetch_files(project)
         return read_file_stamp(project.output)[0]
 
     def is_healthy() -> bool:

@@ -202,8 +202,7 @@ class ChaosRun:
         before = self.growth.count_by_client(0, healed_size)
         known_clients = list_known_clients(self.project.repeatable_clients)
         for _ in poll_for(choose_wait_seconds(limit, quiet_seconds=healed_at - self.growth.times[-1])):
-            if self.engine.hosts:
-                self.engine.hosts.fetch_files(self.project)
+            self.engine.fetch_files(self.project)
             self.growth.measure_size(self.read_time())
             self._check_services()
             if self.unexpected_exits:

@@ -96,8 +96,7 @@ def _read_recoverable(engine: Engine, project: ComposeProject) -> tuple[Remains,
 
     Raises: CheckFailed for any other cluster (invariant 112); VotesyncError.
     """
-    if engine.hosts:
-        engine.hosts.restore_records(project)
+    engine.restore_records(project)
     observed = engine.observe_with_hashes(project)
     diagnosis = diagnose_project(engine, project, observed=observed)
     diagnosis.require(Intent.DISCARD)

@@ -41,8 +41,7 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
     warn_of_project_above(global_options)
     with open_project(global_options) as (engine, project):
         service = _find_replaceable_node(project, node)
-        if engine.hosts:
-            engine.hosts.restore_records(project)
+        engine.restore_records(project)
         diagnose_project(engine, project).require(Intent.START)
         removal.plan_retirement(project, service.name)
         wait_until_replaceable(engine, project, service.id, min(timeout, SETTLE_SECONDS))
@@ -61,9 +60,8 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
                 return
             if any(current.service == service.name for current in engine.observe(project)):
                 recorder.save_final_log(engine, project, begun, service.name)
-            if engine.hosts:
-                for line in engine.hosts.discard_remote_data(project, [service.name]):
-                    print_progress(line)
+            for line in engine.discard_remote_data(project, [service.name]):
+                print_progress(line)
             engine.remove(project, service.name)
             removal.retire_journal(project, service.name, removed_id)
             create_mounted_directories(project, [service.data_dir])

@@ -94,7 +94,7 @@ def _show_plan(
     draft = draft_compose_file(global_options, cluster, force=force, fresh=fresh)
     project = draft.project
     with open_engine(global_options, project) as engine:
-        if not fresh and engine.hosts and engine.hosts.restore_records(project):
+        if not fresh and engine.restore_records(project):
             return _show_plan(global_options, cluster, force=force, fresh=fresh, wait=wait)
         diagnosis = diagnose_project(engine, project)
         if diagnosis.state is ProjectState.OTHER_ENGINE:  # the plan would be for the wrong engine

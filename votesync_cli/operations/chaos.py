@@ -87,8 +87,7 @@ def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosRe
             project = _ensure_cluster(global_options, settings.nodes)
             settings = settings._replace(kinds=_choose_kinds(project, settings.kinds))
             engine = cleanup.enter_context(context.open_engine(global_options, project))
-            if engine.hosts:
-                engine.hosts.fetch_files(project)
+            engine.fetch_files(project)
             if project.node_protocol or evaluation.has_histories(project):  # other nodes might write a request into the file
                 wait_for_client_ports(engine, project)
                 statuses = query_node_statuses(engine, project, RESPONSE_TIMEOUT_S)

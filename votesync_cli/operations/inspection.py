@@ -46,7 +46,7 @@ def list_services(global_options: GlobalOptions) -> ServiceList:
     """
     project = read_project_or_empty(global_options)
     with open_engine(global_options, project, only_reads=True) as engine:
-        others = engine.containers.list_other_containers(project) if engine.containers and not project.services else ()
+        others = () if project.services else engine.list_other_containers(project)
         observed = engine.observe(project)
     declared = {service.name: service.has_declared_id for service in (*project.services, *project.switched_off)}
     unnumbered = [each.service for each in observed if not declared.get(each.service, not project.has_assumed_roles)]

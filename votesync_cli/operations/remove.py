@@ -53,8 +53,8 @@ def remove_project(
     look_for_compose_early(project)
     lock = selection.project_lock(project, 10.0) if project.state_dir.is_dir() else contextlib.nullcontext()
     with lock, open_engine(global_options, project) as engine:
-        if engine.hosts and project.nodes and not volumes:
-            engine.hosts.restore_records(project, takes_over=True)  # so that `up` can continue, even with new keys
+        if project.nodes and not volumes:
+            engine.restore_records(project, takes_over=True)  # so that `up` can continue, even with new keys
         return remove_cluster(engine, project, record=record, volumes=volumes)
 
 
@@ -66,8 +66,8 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     discards_hosts = False
     if volumes:
         require_own_data(project)
+        engine.check_discard(project)
         if engine.hosts:
-            engine.hosts.check_discard(project)
             discards_hosts = engine.hosts.has_remote_journals(project)
     services = sort_for_removal(engine.observe(project))
     has_nodes = any(service.role == "node" for service in services)
@@ -80,7 +80,7 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
         separate_runs(project)
         run = recorder.finish_run(engine, project, services)
         report_activity("")
-    left_on_hosts = engine.hosts.discard_remote_data(project) if volumes and engine.hosts else ()
+    left_on_hosts = engine.discard_remote_data(project) if volumes else ()
     for line in left_on_hosts:
         print_progress(line)
     change_in_parallel(
@@ -100,7 +100,7 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
             engine.hosts.release_remote_files(project, needs_copy=record)
         recorder.drop_run(project, engine.name)
         release_spare_copy(project)
-    other_containers = engine.containers.list_other_containers(project) if engine.containers and not project.services else ()
+    other_containers = () if project.services else engine.list_other_containers(project)
     removed = [service.service for service in services]
     return RemovalResult(removed, others, run, other_containers, discards_hosts, bool(left_on_hosts))
 

@@ -72,8 +72,7 @@ def diagnose_project(
     survey = _survey_faults(survey, project, observed, statuses)
     if survey.foreign_data or survey.broken_link:
         return decide_state(survey)
-    if engine.hosts:
-        swarm = engine.hosts.inspect_hosts(project)
+    if swarm := engine.inspect_hosts(project):
         if swarm.is_later and swarm.other_directory:
             is_foreign = find_journal_place(project, engine).is_foreign
             survey = replace(survey, later_directory=escape_codes(str(swarm.other_directory)), can_take_over=not is_foreign)

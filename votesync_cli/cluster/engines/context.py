@@ -194,7 +194,7 @@ def open_engine(
         print_progress(f"Project {project.name} has no cluster, but {others[0]} has one {advice}.")
     with contextlib.closing(selection.select(global_options.engine or "auto", project)) as engine:
         # The engines of this machine know from which directory each service was started, and see no others.
-        swarm = engine.hosts.inspect_hosts(project) if engine.hosts else None
+        swarm = engine.inspect_hosts(project)
         place = locate_journals(read_directory_facts(project), swarm) if swarm else Place.HERE
         if swarm and swarm.other_directory:
             _mention_other_directory(project, place, swarm.other_directory, is_later=swarm.is_later)
@@ -240,7 +240,7 @@ def open_project(global_options: GlobalOptions, *, only_reads: bool = False) -> 
     project = read_project(global_options)
     with open_engine(global_options, project, only_reads=only_reads) as engine:
         try:
-            if engine.hosts and not project.paths.members.exists() and engine.hosts.restore_records(project):
+            if not project.paths.members.exists() and engine.restore_records(project):
                 project = read_project(global_options)
         except VotesyncError as error:  # commands that create nodes refuse, but the others can go on
             print_note(f"{error.message} {error.hint}")

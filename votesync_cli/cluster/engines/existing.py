@@ -45,8 +45,7 @@ def find_existing_services(project: ComposeProject, requested_engine: str | None
             log_suppressed_error()
             continue
         with contextlib.closing(engine):
-            if engine.containers:
-                others += engine.containers.list_other_containers(project)
+            others += engine.list_other_containers(project)
             if services := engine.observe(project):
                 creations = {}
                 if engine.processes:

@@ -17,8 +17,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 
 def find_journal_place(project: ComposeProject, engine: Engine | None = None) -> Place:
     """Return where the project's journals are. The `engine` is asked if it has other hosts. Raises: VotesyncError."""
-    hosts = engine.hosts if engine else None
-    return locate_journals(read_directory_facts(project), hosts.inspect_hosts(project) if hosts else None)
+    return locate_journals(read_directory_facts(project), engine.inspect_hosts(project) if engine else None)
 
 
 def read_directory_facts(project: ComposeProject) -> DirectoryFacts:

@@ -209,7 +209,7 @@ def observe_nodes(engine: Engine, project: ComposeProject) -> list[ServiceState]
     nodes = {service.service: service for service in engine.observe(project) if service.role == "node"}
     if not nodes:
         advice = f"Start them with {format_retry()}."
-        swarm = engine.hosts.inspect_hosts(project) if engine.hosts else None
+        swarm = engine.inspect_hosts(project)
         if swarm and swarm.is_later and swarm.other_directory:  # after `up` here, `down -v` could erase that cluster
             advice = f"Start them in {escape_codes(str(swarm.other_directory))}, which runs the cluster now."
         raise CommandFailed(f"Project {project.name} has no nodes on the {engine.name} engine.", advice)

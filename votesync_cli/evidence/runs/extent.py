@@ -51,7 +51,7 @@ def measure_extent(
 
 def _fetch_remote_files(engine: Engine | None, project: ComposeProject) -> Sequence[str]:
     try:
-        return engine.hosts.fetch_files(project) if engine and engine.hosts else ()
+        return engine.fetch_files(project) if engine else ()
     except VotesyncError as error:
         return [f"The files on other hosts were not fetched: {error.message}"]
 

@@ -118,8 +118,7 @@ def _write_backup(
 
 def _locate_journals(engine: Engine, project: ComposeProject) -> list[OldJournal]:
     """Return the journals that the nodes use. Refuse a directory that does not lead to them, or has outdated keys."""
-    if engine.hosts:
-        engine.hosts.restore_records(project)
+    engine.restore_records(project)
     nodes = [service for service in engine.observe(project) if service.role == "node"]
     tag = read_node_config(project, project.nodes[0]).cluster_tag
     if engine.hosts:

@@ -204,7 +204,7 @@ def _find_last_generation(engine_name: str, project: ComposeProject, manifest: M
     """Return the generation that the restored one follows. A swarm may have had later ones than the backup's."""
     swarm = None
     with suppress_and_log(VotesyncError), contextlib.closing(selection.connect_engine(engine_name)) as engine:
-        swarm = engine.hosts.inspect_hosts(project) if engine.hosts else None
+        swarm = engine.inspect_hosts(project)
     return max(manifest.generation, recovery.current_generation(project), swarm.discarded_generation if swarm else 0)
 
 

@@ -194,9 +194,8 @@ def install_recovery(
     is_requested = global_options.engine == plan.engine
     if next_engine := plan.engine if is_requested else selection.find_last_engine(project):
         selection.record_last_engine(project, next_engine)
-    if engine.hosts:
-        for line in engine.hosts.discard_remote_data(project):  # with no service left, this only forgets the volumes
-            print_progress(line)
+    for line in engine.discard_remote_data(project):  # with no service left, this only forgets the volumes
+        print_progress(line)
     diagnose_project(engine, project).require(Intent.DISCARD)
     recovery.record_generation(project, plan.generation)
     with convert_recovery_errors(project):

@@ -85,7 +85,7 @@ def read_remains(engine: Engine, project: ComposeProject, observed: Sequence[Ser
             if observed:
                 states = Path(directory)
                 engine.hosts.fetch_states(project, states)
-            for problem in () if quick else engine.hosts.fetch_files(project):
+            for problem in () if quick else engine.fetch_files(project):
                 print_progress(problem)
         # The files are measured first, so that nodes which still write cannot make them look newer than the journals.
         files = [OldFile(LOCAL_DISK, str(path), path.stat().st_size) for path in find_outputs(project)]

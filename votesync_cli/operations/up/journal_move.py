@@ -33,7 +33,7 @@ def move_journals(engine: Engine, project: ComposeProject) -> Iterator[None]:
         yield
         return
     print_progress(f"Moving the journals of {plural(len(uploads.find_local_journals(project)), 'node')} to the swarm's hosts")
-    for line in hosts.discard_remote_data(project):  # an earlier attempt may have left older journals in the volumes
+    for line in engine.discard_remote_data(project):  # an earlier attempt may have left older journals in the volumes
         print_progress(line)
     last_engine = selection.find_last_engine(project) or "docker"  # plain Compose records nothing
     uploads.stage_journals(project)

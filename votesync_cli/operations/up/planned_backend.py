@@ -148,7 +148,7 @@ class PlannedBackend(Backend):
         if self.engine.hosts:
             if steps:
                 self._save_final_log(service)  # afterwards, no label says which host has it
-            for line in self.engine.hosts.discard_remote_data(self.project, [service]):
+            for line in self.engine.discard_remote_data(self.project, [service]):
                 print_progress(line)
         self._rollout.execute(steps)
         removal.retire_journal(self.project, service, node)

@@ -70,9 +70,8 @@ class UpRun:
         release_spare_copy(self._project)
         removal.start_fresh(self._project, moves)
         self._moves = moves
-        if self._engine.hosts:
-            for line in self._engine.hosts.discard_remote_data(self._project):
-                print_progress(line)
+        for line in self._engine.discard_remote_data(self._project):
+            print_progress(line)
         create_mounted_directories(self._project, [source for source, target in moves if target.is_dir()])
 
     def plan_steps(self) -> None:

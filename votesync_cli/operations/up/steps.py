@@ -89,13 +89,13 @@ def start_cluster(
         except UsageError:
             record_update(draft.project, has_failed=True)
             raise
-        if not fresh and engine.hosts and engine.hosts.restore_records(draft.project):
+        if not fresh and engine.restore_records(draft.project):
             draft = draft_compose_file(global_options, options, force=force)
         backend = _begin_start(engine, global_options, draft, up_options)
         if not fresh:
             backend.check_update(up_options)
-        elif engine.hosts:
-            engine.hosts.check_discard(backend.previous, starts_over=True)
+        else:
+            engine.check_discard(backend.previous, starts_over=True)
         moves = check_data(engine, draft.project, backend.before, choose_intent(engine, fresh=fresh, wait=wait))
         is_first = not backend.before and not store.project_runs(draft.project)
         if fresh and backend.before:
@@ -168,8 +168,7 @@ def predict_fresh_start(engine: Engine, global_options: GlobalOptions, draft: Co
     """
     backend = _begin_start(engine, global_options, draft, UpOptions())
     try:
-        if engine.hosts:
-            engine.hosts.check_discard(backend.previous, starts_over=True)
+        engine.check_discard(backend.previous, starts_over=True)
         moves = check_data(engine, draft.project, backend.before, Intent.DISCARD)
     except VotesyncError as error:
         print_note(f"`up` would refuse. {error.message} {error.hint}")
