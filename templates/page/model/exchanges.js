@@ -75,13 +75,18 @@ export function fillsLanes() {
  * @param {number} limit
  */
 export function listWrittenLines(scene, count, limit) {
+  /** @type {{ exchange: Round, line: Line }[]} */
   const written = [];
   // A live verdict may arrive before the lines that it is about.
   const t = data.live && scene.kind === "violation" ? Infinity : scene.start;
   const lastIndex = scene.kind === "round" ? run.rounds.indexOf(scene) : indexAfter(run.rounds, t) - 1;
   for (let index = lastIndex; index >= 0 && written.length < limit; index--) {
     const exchange = run.rounds[index];
-    written.push(...exchange.lines.slice(0, exchange === scene ? count : Infinity).map((line) => ({ exchange, line })));
+    for (const line of exchange.lines.slice(0, exchange === scene ? count : Infinity).reverse()) {
+      // A live page gets the lines in the order of the file, so the numbers begin again only if the file was overwritten.
+      const isOverwritten = data.live && line.number >= (written.at(-1)?.line.number ?? Infinity);
+      if (!isOverwritten) written.push({ exchange, line });
+    }
   }
   return written.sort((a, b) => a.line.number - b.line.number).slice(-limit);
 }

@@ -10,6 +10,7 @@ from pathlib import Path
 from node_runtime.file_system import file_size
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.evidence.reading.file_cursor import FileCursor
 from votesync_cli.verify.findings import printable_text
 from votesync_cli.verify.reader import BlockBatch, read_blocks
 
@@ -20,27 +21,36 @@ _READ_BYTES = 16 * 1024 * 1024  # in one call, so that a large file does not del
 
 
 class FileGrowth:
-    """The `sizes` of a file, and the `times` at which they were first seen. Its own time may be from another clock."""
+    """The `sizes` of a file, and the `times` at which they were first seen. Its own time may be from another clock.
+
+    Once a program has emptied or overwritten the file, all earlier sizes count as 0.
+    """
 
     def __init__(self, file: Path, now: float) -> None:
         self.file = file
         self.sizes = [file_size(file)]
         self.times = [now]
-        self._counted_bytes = 0
+        self._cursor = FileCursor(file)
         self._count = 0
-        self._line_count = 0
+        self._counted_end = b""  # a read may end within `_MESSAGE_START`
+        self._was_overwritten = False  # since the last size was noted
+        self.count_messages()
 
     def measure_size(self, now: float) -> None:
-        """Note the size of the file if it has changed."""
+        """Note the size of the file if the file has changed."""
         self.note_size(file_size(self.file), now)
 
     def note_size(self, size: int | None, now: float) -> None:
         """Note a size that was measured elsewhere. A file of unknown size may be growing."""
         if size is None:
             self.times[-1] = now
-        elif size != self.sizes[-1]:
-            if size < self.sizes[-1]:  # a program has emptied the file
-                self.sizes = [0] * len(self.sizes)
+            return
+        self.count_messages()
+        has_started_over = size < self.sizes[-1] or (self._was_overwritten and self.sizes[-1] > 0)
+        self._was_overwritten = False
+        if has_started_over:
+            self.sizes = [0] * len(self.sizes)
+        if has_started_over or size != self.sizes[-1]:
             self.sizes.append(size)
             self.times.append(now)
 
@@ -72,22 +82,22 @@ class FileGrowth:
 
     def count_messages(self) -> int | None:
         """Return how many messages the file has, or None if it cannot be read, or has not been read to its end yet."""
-        with suppress_and_log(OSError), self.file.open("rb") as stream:
-            if file_size(self.file) < self._counted_bytes:  # a program has emptied the file
-                self._counted_bytes = self._count = self._line_count = 0
-            stream.seek(max(0, self._counted_bytes - len(_MESSAGE_START) + 1))  # the last read may have ended within it
-            overlap = self._counted_bytes - stream.tell()
-            data = stream.read(_READ_BYTES)
-            self._line_count += data.count(b"\n", overlap)
-            self._count += data.count(_MESSAGE_START)
-            self._counted_bytes = stream.tell()
+        with suppress_and_log(OSError):
+            data, starts_over = self._cursor.read_new_bytes(_READ_BYTES)
+            if starts_over:
+                self._count = 0
+                self._counted_end = b""
+                self._was_overwritten = True
+            text = self._counted_end + data
+            self._count += text.count(_MESSAGE_START)
+            self._counted_end = text[1 - len(_MESSAGE_START) :]
             return self._count if len(data) < _READ_BYTES else None
         return None
 
     def count_entries(self) -> int:
         """Return how many messages the file has, or else how many lines, if its format is another; 0 if that is not known."""
         messages = self.count_messages()
-        return self._line_count if messages == 0 else messages or 0
+        return self._cursor.line_count if messages == 0 else messages or 0
 
     def count_open_messages(self) -> int:
         """Return how many messages follow the last separator."""

@@ -2,24 +2,23 @@
 
 from __future__ import annotations
 
+import io
 import time
 from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
-from itertools import islice, takewhile
+from itertools import islice
 from pathlib import Path
 
 from node_runtime.file_system import file_size
 from node_runtime.protocol.block_parser import BODY_PREFIX, find_blocks
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.evidence.reading.file_cursor import FileCursor
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.blocks import Block, parse_file_rounds
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage, read_history
 from votesync_cli.sections.markers import parse_unix_time
-
-_COMPARED_BYTES = 512  # more than a separator, which ends every version of a file
 
 
 @dataclass(slots=True)
@@ -44,12 +43,11 @@ class FileFollower:
     def __init__(self, path: Path, *, lists_messages: bool = False) -> None:
         self.path = path
         self._lists_messages = lists_messages
+        self._cursor = FileCursor(path)
         self.was_overwritten = False
         self._start_over()
 
     def _start_over(self) -> None:
-        self._offset = 0
-        self._last_bytes = b""  # those before the offset
         self._count = 0  # of the rounds that were returned
         self._has_returned_any = False
         self._open_round: list[bytes] = []
@@ -90,22 +88,11 @@ class FileFollower:
 
     def _read_new_lines(self, *, is_complete: bool) -> list[bytes]:
         """Return the lines that were added, or all lines of a file that has not only grown. Raises: OSError."""
-        try:
-            with self.path.open("rb") as file:
-                file.seek(self._offset - len(self._last_bytes))
-                if file.read(len(self._last_bytes)) != self._last_bytes:
-                    self.was_overwritten = True
-                    self._start_over()
-                    file.seek(0)
-                lines = _drop_open_line(file.readlines(), is_complete=is_complete)
-        except FileNotFoundError:
-            log_suppressed_error()
+        data, starts_over = self._cursor.read_new_bytes(whole_lines=not is_complete)
+        if starts_over:
+            self.was_overwritten |= self.path.exists()
             self._start_over()
-            return []
-        added = b"".join(lines)
-        self._offset += len(added)
-        self._last_bytes = (self._last_bytes + added)[-_COMPARED_BYTES:]
-        return lines
+        return io.BytesIO(data).readlines()
 
     @property
     def lacks_rounds(self) -> bool:
@@ -131,19 +118,19 @@ class _Histories:
 
     def _start_over(self) -> None:
         self._recording = Recording(base=0)
-        self._offsets = defaultdict[Path, int](int)
+        self._cursors: dict[Path, FileCursor] = {}
         self._clock_shifts = defaultdict[Path, int](int)
         self._by_content: dict[tuple[str, str, str], SentMessage] = {}
 
     def read_new_lines(self, *, is_complete: bool) -> None:
         """Read what the clients have added. Raises: OSError."""
-        if any(file_size(path) < offset for path, offset in self._offsets.items()):
+        if any(cursor.has_lost_bytes() for cursor in self._cursors.values()):
             self._start_over()
         sent = self._recording.sent
         for path in files_in(self._directory, "*.jsonl"):
             known_count = len(sent)
-            lines = _read_lines_from(path, self._offsets[path], is_complete=is_complete)
-            self._offsets[path] += sum(map(len, lines))
+            cursor = self._cursors.setdefault(path, FileCursor(path))
+            lines = io.BytesIO(cursor.read_new_bytes(whole_lines=not is_complete).data)
             self._clock_shifts[path] = read_history(lines, self._recording, self._clock_shifts[path])
             newest_first = list(islice(reversed(sent.values()), len(sent) - known_count))
             self._by_content |= {(each.session, str(each.time), each.text): each for each in reversed(newest_first)}
@@ -164,15 +151,3 @@ class _Histories:
             if message.sent_at:
                 message.latest = message.answered_at or next_sent_at[block.session]
                 next_sent_at[block.session] = min(message.sent_at + rounding, now)
-
-
-def _read_lines_from(path: Path, offset: int, *, is_complete: bool) -> list[bytes]:
-    """Return the lines after an offset. One that has not ended is left for later, unless the file `is_complete`."""
-    with suppress_and_log(FileNotFoundError), path.open("rb") as file:
-        file.seek(offset)
-        return _drop_open_line(file.readlines(), is_complete=is_complete)
-    return []
-
-
-def _drop_open_line(lines: list[bytes], *, is_complete: bool) -> list[bytes]:
-    return lines if is_complete else list(takewhile(lambda line: line.endswith(b"\n"), lines))

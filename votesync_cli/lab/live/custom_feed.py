@@ -64,9 +64,14 @@ class ExchangeFeed:
             self._steps.append(Bar(line.node, section.start, section.end, 0, 0, 0, 0, sure=True))
             self._sections[line.node].append(section)
 
-    def add_file_rounds(self, rounds: Sequence[FileRound], now: int) -> None:
-        """Add the rounds that have appeared or grown in the file by `now`. Call it regularly: it also tells the time."""
+    def add_file_rounds(self, rounds: Sequence[FileRound], now: int, *, starts_over: bool = False) -> None:
+        """Add the rounds that have appeared or grown in the file by `now`. Call it regularly: it also tells the time.
+
+        With `starts_over`, they take the place of all earlier ones.
+        """
         self._now = now - self.origin
+        if starts_over:
+            self._last_line = 0
         writes = []
         for round_ in rounds:
             if round_.blocks and round_.blocks[-1].line > self._last_line:

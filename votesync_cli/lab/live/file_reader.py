@@ -6,10 +6,10 @@ import io
 from dataclasses import replace
 from pathlib import Path
 
-from node_runtime.file_system import file_size
 from node_runtime.protocol.block_parser import split_incomplete_block
 from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.evidence.reading.file_cursor import FileCursor
 from votesync_cli.evidence.votelog.blocks import FileRound, parse_file_rounds
 from votesync_cli.views.timeline.page import ShownMessage, list_shown_messages
 
@@ -40,60 +40,63 @@ class FileSearch:
 
 
 class SharedFileReader:
-    """Reads the shared file once from start to end. Rounds have to be requested in their order."""
+    """Reads the shared file once from start to end. Rounds have to be requested in their order.
+
+    `has_started_over` tells whether the last call of `read_new_rounds` found that the file had been overwritten or removed.
+    """
 
     def __init__(self, path: Path) -> None:
-        self._path = path
-        self._position = 0
-        self._line_count = 0  # before `_position`
+        self._cursor = FileCursor(path)
+        self._open_round = b""  # what was read after the last separator
         self._round_count = 0
+        self.has_started_over = False
 
     def has_lost_rounds(self) -> bool:
-        """Return whether the file was emptied or removed after a whole round had been read."""
-        return file_size(self._path) < self._position
+        """Return whether the file was overwritten, emptied or removed after a whole round had been read."""
+        with suppress_and_log(OSError):
+            return self._round_count > 0 and self._cursor.has_lost_bytes()
+        return False
 
     def read_new_rounds(self) -> list[FileRound]:
         """Return the rounds that were closed since the last call, and the one that is open. For nodes without vote logs."""
         try:
-            with self._path.open("rb") as stream:
-                stream.seek(self._position)
-                text, _ = split_incomplete_block(stream.read(_CHUNK_SIZE))
-        except OSError:  # the file is created with the first message
+            data, self.has_started_over = self._cursor.read_new_bytes(_CHUNK_SIZE - len(self._open_round))
+        except OSError:  # a container may keep its files private
             log_suppressed_error()
+            self.has_started_over = False
             return []
-        body, separator, _ = text.rpartition(SEPARATOR)
-        rounds = [self._renumber(round_) for round_ in parse_file_rounds(io.BytesIO(text))]
-        self._advance(body + separator)
+        if self.has_started_over:
+            self._open_round = b""
+            self._round_count = 0
+        data = self._open_round + data
+        text, rest = split_incomplete_block(data)
+        line_count = self._cursor.line_count - data.count(b"\n")
+        rounds = [self._renumber(round_, line_count) for round_ in parse_file_rounds(io.BytesIO(text))]
+        self._open_round = text.rpartition(SEPARATOR)[2] + rest
         self._round_count += sum(round_.end is not None for round_ in rounds)
         return rounds
 
     def read_messages(self, start: int, end: int, keep: str | None = None) -> list[ShownMessage]:
         """Return the messages between two offsets, if the file has them yet. For `keep`, see `list_shown_messages`."""
+        cursor = self._cursor
+        if start < cursor.offset:
+            cursor.rewind()
         try:
-            with self._path.open("rb") as stream:
-                if start < self._position:  # the file was replaced by a new one
-                    self._position = 0
-                    self._line_count = 0
-                stream.seek(self._position)
-                while self._position < start:
-                    chunk = stream.read(min(_CHUNK_SIZE, start - self._position))
-                    if not chunk:
-                        return []
-                    self._advance(chunk)
+            while cursor.offset < start:
+                if not cursor.read_new_bytes(min(_CHUNK_SIZE, start - cursor.offset)).data:
+                    return []
+            with cursor.path.open("rb") as stream:
+                stream.seek(start)
                 text = stream.read(end - start if keep else min(end - start, MAX_ROUND_BYTES))
         except OSError:  # a copy that is being rebuilt
             log_suppressed_error()
             return []
         round_ = next(parse_file_rounds(io.BytesIO(text)), None)
         if round_ is not None:
-            return list_shown_messages(self._renumber(round_), keep)
+            return list_shown_messages(self._renumber(round_, cursor.line_count), keep)
         return []
 
-    def _advance(self, text: bytes) -> None:
-        self._position += len(text)
-        self._line_count += text.count(b"\n")
-
-    def _renumber(self, round_: FileRound) -> FileRound:
-        """Return a round that was parsed from a chunk, with its ordinal and line numbers counted in the whole file."""
-        blocks = tuple(replace(block, line=block.line + self._line_count) for block in round_.blocks)
+    def _renumber(self, round_: FileRound, line_count: int) -> FileRound:
+        """Return a round of the chunk after `line_count` lines, with its ordinal and line numbers counted in the whole file."""
+        blocks = tuple(replace(block, line=block.line + line_count) for block in round_.blocks)
         return replace(round_, ordinal=round_.ordinal + self._round_count, blocks=blocks)

@@ -14,6 +14,7 @@ from typing import Any
 
 from node_runtime import platform
 from node_runtime.client.history import now_mono
+from node_runtime.file_system import file_size
 from node_runtime.protocol.faults import FaultRule
 from votesync_cli import system
 from votesync_cli.chaos.inject import read_stored_faults
@@ -126,7 +127,8 @@ class ClusterWatcher(threading.Thread):
         if now >= self._observe_at:
             self._observe(now)
         if self.feed.exchanges is not None:
-            self.feed.exchanges.add_file_rounds(self._file_reader.read_new_rounds(), time.time_ns() // 1000)
+            rounds = self._file_reader.read_new_rounds()
+            self.feed.exchanges.add_file_rounds(rounds, time.time_ns() // 1000, starts_over=self._file_reader.has_started_over)
         # `now` is from before the logs were read, so that a slow step does not end the wait for lines that it has not read.
         self._publish(self.feed.take_update(now))
 
@@ -159,7 +161,9 @@ class ClusterWatcher(threading.Thread):
 
     def _read_manual_actions(self, now: float) -> None:
         run = store.current_run(self.project)
-        is_new_run = (run is not None and run.path != self._run_path) or self._file_reader.has_lost_rounds()
+        # A node may overwrite the file with each message, and the page must not load again each time.
+        was_emptied = self._file_reader.has_lost_rounds() and not file_size(self.project.output)
+        is_new_run = (run is not None and run.path != self._run_path) or was_emptied
         if is_new_run and not self._logs_votes:  # such nodes do not log that they have been replaced
             self._start_over()
             self._hub.reset()

@@ -93,6 +93,24 @@ def test_a_message_is_counted_once_wherever_a_write_ends(tmp_path):
     assert growth.count_messages() == 2
 
 
+def test_the_count_begins_again_if_a_node_overwrites_the_file_with_a_longer_one(tmp_path):
+    file = tmp_path / "output.txt"
+    file.write_bytes(3 * MESSAGE)
+    growth = FileGrowth(file, 0)
+    file.write_bytes(b"a long title" * 100 + b"\n" + MESSAGE)
+    assert growth.count_messages() == 1
+
+
+def test_a_value_that_is_rewritten_with_the_same_size_is_a_change(tmp_path):
+    file = tmp_path / "counter"
+    file.write_bytes(b"41")
+    growth = FileGrowth(file, 0)
+    file.write_bytes(b"42")
+    for now in 1, 2:
+        growth.measure_size(now)
+    assert (growth.times, growth.sizes) == ([0, 1], [0, 2])
+
+
 def test_the_count_begins_again_if_a_node_empties_the_file(tmp_path):
     file = tmp_path / "output.txt"
     growth = FileGrowth(file, 0)

@@ -1,5 +1,7 @@
 """How the live page gets the exchanges of custom nodes. Times are in milliseconds."""
 
+import pytest
+
 from node_runtime.protocol.blocks import SEPARATOR, native_block
 from tests.support.link_records import NOW, message_record, record
 from votesync_cli.cluster.engines.base import LogLine
@@ -87,6 +89,17 @@ def test_the_reader_notices_that_the_user_has_removed_the_file(tmp_path):
     assert not reader.has_lost_rounds()
     file.unlink()
     assert reader.has_lost_rounds()
+
+
+@pytest.mark.parametrize("end", [pytest.param(SEPARATOR, id="rounds"), pytest.param(b"", id="no separators")])
+def test_a_file_that_was_overwritten_with_a_longer_one_is_shown_from_its_first_line(tmp_path, end):
+    feed = ExchangeFeed(NOW * 10**6)
+    reader = SharedFileReader(tmp_path / "output.txt")
+    for text in "one", "a longer one":
+        (tmp_path / "output.txt").write_bytes(native_block(0, "c0", 9, text) + end)
+        feed.add_file_rounds(reader.read_new_rounds(), NOW * 10**6, starts_over=reader.has_started_over)
+    (row,) = take_rows_at(feed, 1500)
+    assert row[10] == [(1, 0, "c0", "one", "9", 0, 1, 0, False), (1, 0, "c0", "a longer one", "9", 0, 1, 0, False)]
 
 
 def test_nodes_that_keep_printing_do_not_hide_the_file():
