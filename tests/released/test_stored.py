@@ -38,9 +38,11 @@ RUNS += ["f29388f/hand-written-run", "f29388f/failed-client-run", "f29388f/text-
 RUNS += ["5e5c6ee/compacted-run", "5e5c6ee/defaults-run", "5e5c6ee/recovered-run", "5e5c6ee/foreign", "5e5c6ee/secured"]
 RUNS += ["bd30f9c/compacted-run", "bd30f9c/defaults-run", "bd30f9c/recovered-run", "bd30f9c/foreign", "bd30f9c/secured"]
 RUNS += ["689299e/compacted-run", "689299e/defaults-run", "689299e/recovered-run", "689299e/foreign", "689299e/secured"]
+RUNS += ["f4cb647/compacted-run", "f4cb647/defaults-run", "f4cb647/recovered-run", "f4cb647/foreign", "f4cb647/secured"]
 RUNS += ["5e5c6ee/hand-written-run", "5e5c6ee/failed-client-run", "5e5c6ee/text-logs-run", "5e5c6ee/standalone-run"]
 RUNS += ["bd30f9c/hand-written-run", "bd30f9c/failed-client-run", "bd30f9c/text-logs-run", "bd30f9c/standalone-run"]
 RUNS += ["689299e/hand-written-run", "689299e/failed-client-run", "689299e/text-logs-run", "689299e/standalone-run"]
+RUNS += ["f4cb647/hand-written-run", "f4cb647/failed-client-run", "f4cb647/text-logs-run", "f4cb647/standalone-run"]
 NEED_HISTORIES = ("session-order", "no-loss", "no-duplicate", "real-time")
 KILLED = ["1274c96/killed", "549f58a/copies", "229abfe/compacted", "ee370d4/compacted", "c070be3/compacted"]  # all at once
 KILLED += ["1bf6994/compacted", "ea60145/compacted", "5b816d0/compacted", "b59a5d6/compacted", "adc70a9/compacted"]
@@ -48,6 +50,7 @@ KILLED += ["4193494/compacted", "f3243ea/compacted", "f8e57ff/compacted", "edd60
 KILLED += ["5e5c6ee/compacted"]
 KILLED += ["bd30f9c/compacted"]
 KILLED += ["689299e/compacted"]
+KILLED += ["f4cb647/compacted"]
 REMOVED = ["1274c96/turns", "549f58a/members", "229abfe/defaults", "ee370d4/defaults", "c070be3/defaults"]  # with `down`
 REMOVED += ["ee370d4/recovered", "c070be3/recovered", "1bf6994/defaults", "ea60145/defaults", "ea60145/recovered"]
 REMOVED += ["5b816d0/defaults", "5b816d0/recovered", "5b816d0/text-logs"]
@@ -61,12 +64,14 @@ REMOVED += ["f29388f/defaults", "f29388f/recovered", "f29388f/text-logs"]
 REMOVED += ["5e5c6ee/defaults", "5e5c6ee/recovered", "5e5c6ee/text-logs"]
 REMOVED += ["bd30f9c/defaults", "bd30f9c/recovered", "bd30f9c/text-logs"]
 REMOVED += ["689299e/defaults", "689299e/recovered", "689299e/text-logs"]
+REMOVED += ["f4cb647/defaults", "f4cb647/recovered", "f4cb647/text-logs"]
 # These were removed too, and are tested for every change.
 QUICK = ["1bf6994/recovered", "ea60145/text-logs", "5b816d0/standalone", "b59a5d6/standalone", "adc70a9/standalone"]
 QUICK += ["4193494/standalone", "f3243ea/standalone", "f8e57ff/standalone", "edd60bc/standalone", "f29388f/standalone"]
 QUICK += ["5e5c6ee/standalone"]
 QUICK += ["bd30f9c/standalone"]
 QUICK += ["689299e/standalone"]
+QUICK += ["f4cb647/standalone"]
 
 
 def mark_first_and_last_as_smoke(names):

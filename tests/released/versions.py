@@ -36,6 +36,7 @@ COMMITS = {
     "0.15.0": "5e5c6ee",
     "0.16.0": "bd30f9c",
     "0.17.0": "689299e",
+    "0.18.0": "f4cb647",
 }
 LAST_RELEASE = list(COMMITS)[-1]
 
