@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from votesync_cli.cluster.project.compose.file import load
+from votesync_cli.cluster.project.compose.file import load, read_project_name
+from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
 from votesync_cli.cluster.project.compose.sources import ComposeSources
 from votesync_cli.cluster.project.compose_reading import complete_with_compose, retry_with_compose
+from votesync_cli.cluster.project.declared_file import recall_declared_file
 from votesync_cli.cluster.project.first_members import resolve_fresh_peers
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.errors import ComposeFileError
+from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.errors import ComposeFileError, UsageError
 
 
 def load_project(
@@ -15,14 +18,24 @@ def load_project(
 ) -> ComposeProject:
     """Parse the files, ask Compose for what only it can read, and give the nodes the PEERS that fit their data.
 
-    `text` stands for the content of the main file. With `starts_over`, the data is about to be moved aside.
+    `text` stands for the content of the main file. With `starts_over`, the data is about to be moved aside. Files that
+    have no node without VOTESYNC_OUTPUT are read with the value with which their cluster was started.
 
     Raises: UsageError if there is no such file, ComposeFileError if one is invalid, EnvironmentFault if it cannot be read.
     """
     try:
+        project = _read_files(sources, name, text)
+    except NoNodeService:
+        if recalled := recall_declared_file(sources, read_project_name(sources, name)):
+            with suppress_and_log(UsageError):  # the files have changed since the start
+                return load_project(recalled, name, text, starts_over=starts_over)
+        raise
+    return resolve_fresh_peers(project, starts_over=starts_over)
+
+
+def _read_files(sources: ComposeSources, name: str | None, text: str | None) -> ComposeProject:
+    try:
         parsed = load(sources, name, text)
     except ComposeFileError as error:
-        project = retry_with_compose(error, sources, name, text)
-    else:
-        project = complete_with_compose(parsed, sources, name, text)
-    return resolve_fresh_peers(project, starts_over=starts_over)
+        return retry_with_compose(error, sources, name, text)
+    return complete_with_compose(parsed, sources, name, text)

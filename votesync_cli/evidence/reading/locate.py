@@ -22,7 +22,8 @@ from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import authorship, read_project_name, read_text
 from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
 from votesync_cli.cluster.project.compose.sources import FILE_NAMES, ComposeSources, find_sources
-from votesync_cli.cluster.project.declared_file import IGNORED_NOTE, advise_on_declaring, list_likely_files
+from votesync_cli.cluster.project.declared_file import IGNORED_NOTE
+from votesync_cli.cluster.project.file_advice import advise_on_sharing
 from votesync_cli.cluster.project.node_source import PACKAGE
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.same_entry import is_same_entry
@@ -206,7 +207,7 @@ def _find_missing_shared_dir(project: ComposeProject) -> UsageError | None:
         )
     hint = f"Mount one at its SHARED_DIR under `volumes`, such as ./{SHARED_DIR_NAME}:/shared."
     if project.node_kind.is_hand_written:
-        hint += f"\n{advise_on_declaring(list_likely_files(project.nodes, project.directory), project.directory)}"
+        hint += f"\n{advise_on_sharing(project.nodes, project.directory)}"
     return UsageError(f"The shared file of {node.name} is in no directory of this machine.", hint)
 
 

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Sequence
 from pathlib import Path
 
 from node_runtime.file_system import file_size
+from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.advice import format_command, format_command_line, quote_word
-from votesync_cli.cluster.project.declared_file import advise_on_declaring, list_likely_files
+from votesync_cli.cluster.project.declared_file import advise_on_shell_value
+from votesync_cli.cluster.project.file_advice import advise_on_declaring, advise_on_naming, list_shared_files
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, ComposeProject, describe_other_services
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
@@ -38,7 +41,9 @@ def advise_on_missing_output(project: ComposeProject, *, is_running: bool) -> st
         others = describe_other_services(project.other_services)
         hint = f"{format_command('up')} starts no client here. {others} {DECLARE_CLIENT_HINT}\n{hint}"
     if project.node_kind.is_hand_written and not project.declared_file:
-        hint += f"\n{advise_on_declaring(_list_written_files(project), project.directory)}"
+        hint += f"\n{advise_on_naming(project.output.parent, project.directory)}"
+    if project.node_kind.is_hand_written:
+        hint = f"{hint}\n{advise_on_shell_value()}".rstrip()
     return hint if is_running else f"If the nodes do not run, {format_command('up')} starts them. {hint}"
 
 
@@ -92,21 +97,26 @@ def describe_other_files(project: ComposeProject, since: float = 0.0) -> str:
         with suppress_and_log(OSError):  # a container may keep its files private
             if not _KEPT_FILE.match(path.name) and path.is_file() and path.stat().st_mtime >= since:
                 with path.open("rb") as file:
-                    found += [shorten_path(path)] if _BLOCK.search(file.read(_SEARCHED_BYTES)) else []
-    likely = [path for path in _list_written_files(project, since) if not found or shorten_path(path) in found]
-    advice = advise_on_declaring(likely, project.directory) if likely else ""
+                    found += [path] if _BLOCK.search(file.read(_SEARCHED_BYTES)) else []
+    written = _list_written_files(project, found, since)
+    advice = f"{advise_on_declaring(written, project.directory)}\n{advise_on_shell_value()}".rstrip() if written else ""
     if not found:  # beside an empty file of the right name, another one is probably a log; but votesync creates a declared one
         return "" if os.path.exists(output) and not project.declared_file else advice
-    command = format_command_line(f"verify {quote_word(found[0])}")
-    text = f"There are messages in {', '.join(found[:5])}. To check {'the first' if found[1:] else 'them'}: {command}"
+    names = list(map(shorten_path, found))
+    command = format_command_line(f"verify {quote_word(names[0])}")
+    text = f"There are messages in {', '.join(names[:5])}. To check {'the first' if found[1:] else 'them'}: {command}"
     return f"{advice}\n{text}".lstrip()
 
 
-def _list_written_files(project: ComposeProject, since: float = 0.0) -> list[Path]:
-    """Return the files that the nodes may write in place of the project's, if the user can declare one of them."""
-    likely = list_likely_files(project.nodes, project.directory, since) if project.node_kind.is_hand_written else []
-    likely = [path for path in likely if path.parent.name.partition("-")[0] != HISTORY_DIR]
-    return [path for path in likely if file_size(path) and not _KEPT_FILE.match(path.name)]
+def _list_written_files(project: ComposeProject, with_messages: Sequence[Path], since: float) -> list[Path]:
+    """Return the files that the nodes have written in place of the project's, if the user can declare one of them."""
+    if not project.node_kind.is_hand_written:
+        return []
+    if with_messages and project.output.parent == project.directory / SHARED_DIR_NAME:  # elsewhere, a README may quote some
+        return [path for path in with_messages[:5] if all(node.can_write(path) for node in project.nodes)]
+    files = [path for path in list_shared_files(project.nodes, project.directory) if not with_messages or path in with_messages]
+    files = [path for path in files if path.parent.name.partition("-")[0] != HISTORY_DIR and not _KEPT_FILE.match(path.name)]
+    return [path for path in files if file_size(path) and path.stat().st_mtime >= since]
 
 
 def _describe_place(project: ComposeProject) -> str:

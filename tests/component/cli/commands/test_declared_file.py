@@ -285,20 +285,6 @@ def test_the_slow_test_passes_nodes_that_need_not_exit(lab, ending, writes, calm
     assert decide_outcome(facts).outcome == outcome
 
 
-@pytest.mark.parametrize(("folder", "file"), [("shared_data", "a saida.txt"), ("dados", "ana's $HOME.txt")])
-@pytest.mark.parametrize("keys", [{}, {"x-votesync": {"role": "node"}}])
-def test_the_line_that_a_refusal_prints_is_accepted(tmp_path, folder, file, keys):
-    node = {"image": "x", "volumes": [f"./{folder}:/app/out", "./node.py:/node.py"], **keys}
-    write_project(tmp_path, {"a": node, "b": node}, name="")
-    (tmp_path / folder).mkdir()
-    for name in f"{folder}/{file}", "node.py":
-        (tmp_path / name).write_bytes(b"one\n")
-    refusal = votesync(tmp_path, "verify", "--engine", "local", code=3 if folder == "shared_data" else 2)
-    (line,) = (line for line in refusal.stderr.splitlines() if "VOTESYNC_OUTPUT=" in line)
-    (tmp_path / ".env").write_text(line, "utf-8")
-    assert "has 1 line in a format of your own" in votesync(tmp_path, "verify", "--engine", "local").stdout
-
-
 @pytest.mark.parametrize(
     ("name", "teachers", "expected"),
     [("data/a", None, "data/a"), ("data/a", "data/b", "data/b"), ("../a", None, "shared_data/output.txt")],

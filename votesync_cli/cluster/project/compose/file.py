@@ -274,7 +274,7 @@ def _build_project(
     no_nodes: Collection[str] = (),
 ) -> ComposeProject:
     roles = assign_roles(source, sources, environment, is_foreign=author == "foreign", no_nodes=no_nodes)
-    start_obstacle, warnings = _check_project(source, name, roles)
+    start_obstacle, warnings = _check_project(source, name, roles, sources.directory)
     services = [replace(each, has_ignored_keys=bool(roles.unread) or has_ignored_keys(source, each)) for each in roles.services]
     # Beside an obstacle, these notes would bury the reason why votesync cannot start the services.
     ignored = [] if start_obstacle else list_ignored_parts(source, name, sources.directory, services, roles.others)
@@ -306,11 +306,13 @@ def _build_project(
     )
 
 
-def _check_project(source: ComposeDocument, name: str, roles: Roles) -> tuple[ComposeFileError | None, Sequence[str]]:
+def _check_project(
+    source: ComposeDocument, name: str, roles: Roles, directory: Path
+) -> tuple[ComposeFileError | None, Sequence[str]]:
     """Raise the first error of a project. For unlinked nodes of the user's, return its `start_obstacle` and its `warnings`."""
     check_nodes(source, roles.services)
     if not roles.kind.has_admin_socket:
-        problems = find_hand_written_problems(source, name, roles.services, roles.others, roles.declared_file)
+        problems = find_hand_written_problems(source, name, roles.services, roles.others, directory, roles.declared_file)
         return find_start_obstacle(source, roles.services, problems, roles.unread), problems.warnings
     check_services(source, roles.services, roles.others)
     return None, ()

@@ -10,7 +10,7 @@ from node_runtime.file_system import find_relative_path
 from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.parser import count_containers, read_as_client, read_declared_role, read_profiles
-from votesync_cli.cluster.project.declared_file import advise_on_declaring, list_likely_files
+from votesync_cli.cluster.project.file_advice import advise_on_sharing
 from votesync_cli.cluster.project.services import OUTPUT_VARIABLE, Mount, Service
 from votesync_cli.errors import ComposeFileError
 
@@ -53,7 +53,8 @@ def explain_missing_nodes(
         rule = "The nodes are the services that mount that file or a directory above it, and not read-only."
         problem = f"no service can write {find_relative_path(declared_file, directory)}, which {OUTPUT_VARIABLE} names."
     lines = [f"{rule} The services here have:" if names else rule, *descriptions]
-    lines.append(advise_on_declaring(list_likely_files(services, directory), directory))
+    candidates = [service for service in services if read_declared_role(source, service.name) in {None, "node"}]
+    lines.append(advise_on_sharing(candidates, directory, declared_file))
     lines.append("If the cluster is in another file, name that with --file.")
     return NoNodeService(*source.locate(("services",)), problem, "\n".join(lines))
 

@@ -16,7 +16,7 @@ from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.parser import collect_error, count_containers
 from votesync_cli.cluster.project.compose.peer_names import is_unknown_host
-from votesync_cli.cluster.project.declared_file import EXAMPLE_LINE
+from votesync_cli.cluster.project.file_advice import advise_on_sharing
 from votesync_cli.cluster.project.services import Service
 from votesync_cli.cluster.project.spec import CLIENT_VARIABLES
 from votesync_cli.debug_log import suppress_and_log
@@ -67,7 +67,12 @@ class Problems(NamedTuple):
 
 
 def find_hand_written_problems(
-    source: ComposeDocument, project_name: str, services: Sequence[Service], others: Sequence[str], declared_file: Path | None
+    source: ComposeDocument,
+    project_name: str,
+    services: Sequence[Service],
+    others: Sequence[str],
+    directory: Path,
+    declared_file: Path | None,
 ) -> Problems:
     """Check the peers, the mounts and the dependencies of the user's nodes. Their other variables are their own."""
     nodes = [service for service in services if service.role == "node"]
@@ -86,7 +91,7 @@ def find_hand_written_problems(
                 seen.add((peer, address))
     with collect_error(problems.mistakes):
         for node in () if declared_file else nodes:
-            _check_own_mount(source, node, nodes[0])
+            _check_own_mount(source, node, nodes, directory)
     with collect_error(problems.limits):  # the service may come from `include`
         _check_dependencies(source, services, others)
     for limit in problems.limits:
@@ -126,14 +131,14 @@ def _check_own_peer(
         _fail(source, node, "PEERS", problem)
 
 
-def _check_own_mount(source: ComposeDocument, node: Service, first: Service) -> None:
+def _check_own_mount(source: ComposeDocument, node: Service, nodes: Sequence[Service], directory: Path) -> None:
     if node.shared_dir is None:
         problem = f"no directory of this machine is mounted at {node.shared_path}, so votesync cannot see the shared file"
         if "SHARED_DIR" in node.environment and not node.has_assumed_role:
             problem = f"SHARED_DIR is {node.shared_path}, but no directory of this machine is mounted there"
         hint = f"Mount one under `volumes`, such as ./{SHARED_DIR_NAME}:{node.shared_path}."
-        _fail(source, node, "SHARED_DIR", problem, f"{hint} Or name your file in .env, as in {EXAMPLE_LINE}.")
-    _check_same_shared_dir(source, node, first)
+        _fail(source, node, "SHARED_DIR", problem, f"{hint}\n{advise_on_sharing(nodes, directory)}")
+    _check_same_shared_dir(source, node, nodes[0])
 
 
 def check_services(source: ComposeDocument, services: Sequence[Service], others: Sequence[str]) -> None:

@@ -9,7 +9,8 @@ from tests.compose.cases import CASES
 from tests.compose.real import ANSWERS, ask_compose, require_compose
 from votesync_cli.cluster.project.compose.file import load, render
 from votesync_cli.cluster.project.compose.sources import find_sources
-from votesync_cli.cluster.project.declared_file import advise_on_declaring, read_declared_file
+from votesync_cli.cluster.project.declared_file import read_declared_file
+from votesync_cli.cluster.project.file_advice import advise_on_declaring
 from votesync_cli.cluster.project.spec import ClusterSpec
 
 

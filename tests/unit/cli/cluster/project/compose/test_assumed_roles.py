@@ -94,8 +94,8 @@ def test_a_refusal_says_what_the_services_mount_and_how_to_name_the_file(tmp_pat
         read(tmp_path, services)
     lines = caught.value.hint.splitlines()
     assert lines[1:3] == [f"  peer1, peer2: {seen}", "  db: ./db"]
-    name = "shared_data/output.txt" if "output.txt" in seen else "data/visits.log"
-    assert lines[4] == f"  VOTESYNC_OUTPUT={name}"
+    name = "shared_data/output.txt" if "output.txt" in seen else f"{'dados' if seen == './dados' else 'data'}/visits.log"
+    assert next(line.strip() for line in lines if "VOTESYNC_OUTPUT=" in line) == f"VOTESYNC_OUTPUT={name}"
 
 
 def test_a_refusal_names_replicas_and_declared_roles(tmp_path):
