@@ -16,6 +16,7 @@ from pathlib import Path
 
 from node_runtime.protocol.layout import STATE_DIR_NAME
 from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.escapes import escape_text
 from votesync_cli.lab.classroom.tar_check import check_tar
 from votesync_cli.progress import print_warning
 from votesync_cli.verify.findings import join_names
@@ -82,7 +83,8 @@ def describe_files(folder: Path) -> str:
 
 
 def _join_paths(paths: Iterable[Path], folder: Path) -> str:
-    return join_names([_normalize_name(path.relative_to(folder).as_posix()) for path in paths], limit=_LISTED_NAMES)
+    names = [_normalize_name(path.relative_to(folder).as_posix()) for path in paths]
+    return join_names(list(map(escape_text, names)), limit=_LISTED_NAMES)
 
 
 def prepare_copy(submission: Path, copy: Path, has_program: Callable[[Path], bool]) -> Path | None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+import re
 import sys
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
@@ -12,6 +14,7 @@ from typing import Any
 from node_runtime.file_system import is_same_path
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import Interrupted, UsageError, VotesyncError
+from votesync_cli.escapes import escape_codes, escape_text
 from votesync_cli.lab.classroom.folders import is_empty_folder, name_student
 from votesync_cli.lab.classroom.resumption import GradedStudents
 from votesync_cli.lab.classroom.table import ClassTable
@@ -19,6 +22,9 @@ from votesync_cli.progress import print_progress, redirect_warnings
 
 NOT_GRADED = "not graded"
 _EARLIER_RESULT = "This is an earlier result. The latest attempt was not graded:"
+# All but tabs, line ends and bytes that are not UTF-8, so that a copy of a student's file keeps its lines and its encoding.
+_TEXT_IN_LINE = re.compile(r"(?:[^\t\r\n\udc80-\udcff]|\r(?!\n))+")
+_CODES_IN_JSON = re.compile(r"[\x7f-\x9f]")  # JSON has to escape only the control characters below these
 
 # Takes a submission, the folder for its reports, and an event that Ctrl-C sets. Returns the cells, with `outcome` and `notes`.
 # The console shows the cell `headline`, if there is one, in place of the outcome.
@@ -33,12 +39,12 @@ def grade_class(submissions: Path, table: Path, columns: Sequence[str], grade_st
         graded = GradedStudents(table, sys.argv[1:])
         done = [name for name, path in students.items() if _has_mark(rows.get_cells(name)) and graded.has_graded(name, path)]
         if done:
-            print_progress(f"The last grading was interrupted. These keep the rows that it gave them: {', '.join(done)}.")
+            _print_remark(f"The last grading was interrupted. These keep the rows that it gave them: {', '.join(done)}.")
         students = {name: path for name, path in students.items() if name not in done}
         are_all_graded = _grade_students(students, table, columns, grade_student, jobs, graded)
         graded.forget_students()
     except VotesyncError as error:
-        print_progress(f"{error.message} {error.hint}")
+        _print_remark(f"{error.message} {error.hint}")
         return error.exit_code
     except KeyboardInterrupt:
         log_suppressed_error()
@@ -50,10 +56,29 @@ def grade_class(submissions: Path, table: Path, columns: Sequence[str], grade_st
     return 0 if are_all_graded else 1
 
 
-def _print_line(text: str) -> None:
+def print_line(text: str) -> None:
+    """Print a line that may have a student's names or output. Their escape codes are shown as text."""
     encoding = sys.stdout.encoding or "utf-8"  # it may lack a letter of a student's name
-    sys.stdout.write(f"{text}\n".encode(encoding, "backslashreplace").decode(encoding))
+    sys.stdout.write(f"{escape_text(text)}\n".encode(encoding, "backslashreplace").decode(encoding))
     sys.stdout.flush()
+
+
+def _print_remark(text: str) -> None:
+    print_progress(escape_codes(text))  # also in a pipe, which may lead to `tee` or to a log that is read on a terminal
+
+
+def _escape_reports(result: Path, earlier: Mapping[Path, bytes]) -> None:
+    """Turn the escape codes in a student's new reports into text, whichever script has written them. Raises: OSError."""
+    for path in filter(Path.is_file, [*result.glob("*.txt"), *result.glob("*.jsonl")]):
+        content = path.read_bytes()
+        text = content.decode(errors="surrogateescape")
+        if path.suffix == ".jsonl":
+            text = _CODES_IN_JSON.sub(lambda match: json.dumps(match[0])[1:-1], text)
+        else:
+            text = _TEXT_IN_LINE.sub(lambda match: escape_text(match[0]), text)
+        escaped = text.encode(errors="surrogateescape")
+        if content not in (escaped, earlier.get(path)):
+            path.write_bytes(escaped)
 
 
 def _list_students(submissions: Path, results: Path) -> dict[str, Path]:
@@ -62,9 +87,9 @@ def _list_students(submissions: Path, results: Path) -> dict[str, Path]:
     for path in sorted(submissions.glob("*"), key=lambda path: (is_empty_folder(path), path)):
         student = name_student(path)
         if not student or is_same_path(path, results):
-            _print_line(f"{path.name}: left out, since it is not a student's folder")
+            print_line(f"{path.name}: left out, since it is not a student's folder")
         elif student in students:
-            _print_line(f"{path.name}: left out, since {students[student].name} is graded")
+            print_line(f"{path.name}: left out, since {students[student].name} is graded")
         else:
             students[student] = path
     if not students:
@@ -91,8 +116,9 @@ def _grade_students(
         warnings: list[str] = []
         with redirect_warnings(warnings.append):
             cells = dict(grade_student(students[student], result, stop))
+        _escape_reports(result, earlier_reports[student])
         for warning in dict.fromkeys(warnings):  # each new copy of the submission repeats them
-            print_progress(f"{student}: {warning}")
+            _print_remark(f"{student}: {warning}")
             cells["notes"] = f"{cells['notes']} {warning}".strip()
         return cells
 
@@ -106,9 +132,9 @@ def _grade_students(
             if _update_row(table, columns, student, cells):
                 del earlier_reports[student]
                 graded.add_student(student, students[student])
-            _print_line(f"{student}: {cells.get('headline', cells['outcome'])}")
+            print_line(f"{student}: {cells.get('headline', cells['outcome'])}")
             if cells["outcome"] == NOT_GRADED:
-                print_progress(f"{student}: {cells['notes']}")
+                _print_remark(f"{student}: {cells['notes']}")
                 are_all_graded = False
     finally:
         stop.set()
@@ -133,7 +159,7 @@ def _update_row(path: Path, columns: Sequence[str], student: str, cells: Mapping
     if keeps_mark:
         notes = earlier["notes"].partition(_EARLIER_RESULT)[0].strip()
         table.set_cells(student, {"notes": f"{notes} {_EARLIER_RESULT} {cells['notes']}".strip()})
-        print_progress(f"{student} keeps the earlier result: {earlier['outcome']}.")
+        _print_remark(f"{student} keeps the earlier result: {earlier['outcome']}.")
     else:
         table.set_cells(student, {column: cells.get(column, "") for column in columns})
     table.write(path)

@@ -11,13 +11,14 @@ from typing import Any
 
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.errors import UsageError
+from votesync_cli.escapes import escape_codes, escape_text
 
 _ADVICE = "Save it as CSV in UTF-8, with the names of the columns in its first line, or move it away."
 
 
 def _format_cell(value: object) -> str:
-    """Return a cell that UTF-8 can hold, and that a spreadsheet does not take for a formula."""
-    text = str(value).encode(errors="backslashreplace").decode()
+    """Return a cell that UTF-8 can hold, without escape codes, and which a spreadsheet does not take for a formula."""
+    text = escape_codes(str(value))
     return f"'{text}" if text.startswith(("=", "+", "-", "@")) else text
 
 
@@ -48,7 +49,7 @@ class ClassTable:
 
     def _find_row(self, student: str) -> list[str]:
         place = self.header.index("student")
-        return next((row for row in self.rows if row[place] in (student, _format_cell(student))), [])
+        return next((row for row in self.rows if row[place] in (student, _format_cell(escape_text(student)))), [])
 
     def get_cells(self, student: str) -> dict[str, str]:
         """Return a student's cells by their columns; none if the student has no row."""
@@ -62,7 +63,7 @@ class ClassTable:
             place = self.header.index("student")
             later = (index for index, other in enumerate(self.rows) if other[place].removeprefix("'") > student)
             self.rows.insert(next(later, len(self.rows)), row)
-        for column, value in {**cells, "student": student}.items():
+        for column, value in {**cells, "student": escape_text(student)}.items():
             row[self.header.index(column)] = _format_cell(value)
 
     def write(self, path: Path) -> None:

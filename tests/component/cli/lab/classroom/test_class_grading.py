@@ -1,5 +1,6 @@
 """Grading again loses no row, and each report agrees with its row."""
 
+import json
 import os
 
 import pytest
@@ -119,3 +120,34 @@ def test_a_grading_that_runs_out_of_time_replaces_no_score(tmp_path):
     cells = {"outcome": "unfinished", "runs_left": 21, "score": "", "notes": "No score."}
     grade_class(tmp_path / "class", tmp_path / "grades.csv", ["student", *cells], lambda *_: cells)
     assert read_table(tmp_path)[1].startswith("al,passes,0,8,This is an earlier result.")
+
+
+def test_escape_codes_of_a_student_stay_text_in_every_file_and_on_the_console(tmp_path, capsys):
+    name = "al\x1b[31m"
+    printed = "\x1b]0;title\x07\x9b2J\rok"
+    (tmp_path / "class" / name).mkdir(parents=True)
+    (tmp_path / "class/list\x1b[2J.pdf").touch()
+
+    def grade_student(submission, result, stop):
+        (result / "output.txt").write_bytes(printed.encode() + b"\tvota\xe7\xe3o\r\n")
+        (result / "verify.jsonl").write_text(json.dumps([printed], ensure_ascii=False) + "\n", "utf-8")
+        print_warning(printed)
+        return {"outcome": "not graded", "notes": printed}
+
+    for _ in range(2):  # the second grading has to find the student's row
+        grade_class(tmp_path / "class", tmp_path / "grades.csv", HEADER.split(","), grade_student)
+    shown = r"\x1b]0;title\x07\x9b2J\rok"
+    assert read_table(tmp_path) == [HEADER, rf"al\x1b[31m,not graded,{shown} warning: {shown}"]
+    assert (tmp_path / name / "output.txt").read_bytes() == shown.encode() + b"\tvota\xe7\xe3o\r\n"
+    row = (tmp_path / name / "verify.jsonl").read_text("ascii")
+    assert json.loads(row) == [printed]
+    console = "".join(capsys.readouterr())
+    assert r"list\x1b[2J.pdf: left out" in console
+    assert console.replace("\n", "").isprintable()
+
+
+def test_a_file_that_the_teacher_has_put_beside_a_report_stays_as_it_is(tmp_path):
+    (tmp_path / "al").mkdir()
+    (tmp_path / "al/remarks.txt").write_bytes(b"\x1b[1mgood")
+    grade(tmp_path, "class", al="passes")
+    assert (tmp_path / "al/remarks.txt").read_bytes() == b"\x1b[1mgood"
