@@ -31,9 +31,11 @@ from votesync_cli.cluster.project.declared_file import read_declared_file
 from votesync_cli.cluster.project.services import OUTPUT_VARIABLE
 from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE
 from votesync_cli.errors import VotesyncError
+from votesync_cli.escapes import escape_codes
 from votesync_cli.lab.classroom.folders import NotGraded, describe_files, prepare_copy
-from votesync_cli.lab.classroom.grading import NOT_GRADED, grade_class
+from votesync_cli.lab.classroom.grading import NOT_GRADED, grade_class, print_line
 from votesync_cli.programs import end_process, find_compose
+from votesync_cli.result import plural
 from votesync_cli.verify.answers import FAILURES, TITLES, Answer, Question, Reply
 from votesync_cli.verify.outcome import Conclusion, Outcome, decide_outcome
 from votesync_cli.verify.run_facts import RunFacts
@@ -59,6 +61,9 @@ SLOW_TEST = "Any node may be slow, and a correct program then only takes longer.
 SLOW_PASS = "The test with slow nodes has found nothing either. That is no proof that a program is correct."
 LAST_LINES = "transcript.txt ends with what each service printed last, which may show what it waits for."
 NO_SLOW_RESULT = "The test with slow nodes has no result, which is no sign of a mistake."
+FORMAT_RULE = """The format has two lines for each message, as in this example, and a line of 56 # after each round:
+  Container 2
+  Mensagem: client 2 time: 1797553545915993 - message: 1"""
 # Of two runs, a failure counts most, and a run that has tested a question counts more than one that has not.
 REPLY_RANKS = (*FAILURES, Reply.YES, Reply.NOT_TESTED)
 
@@ -68,16 +73,17 @@ Row = dict[str, Any]
 class Result(NamedTuple):
     """What one run has shown. The `details` support the `answers`, and the `commands` repeat the run.
 
-    The feedback begins with the `heading`, and the table has the `sentence`.
+    The `error` says why there was no run, or why it has no answers. Only the teacher can follow the `advice`.
     """
 
     outcome: str
-    sentence: str
+    error: str = ""
     messages: int | str = ""
     details: Sequence[str] = ()
-    commands: str = ""
+    commands: Sequence[str] = ()
     heading: str = ""
     answers: Sequence[Answer] = ()
+    advice: str = ""
 
 
 class Service(NamedTuple):
@@ -172,8 +178,10 @@ def hide_copy_path(text: str) -> str:
 
 
 def quote_error(done: subprocess.CompletedProcess[str]) -> str:
-    """Return the error message of a command, without the progress before it."""
-    return f"\n{done.stderr}".rpartition("\nvotesync: ")[2].strip() or f"A command exited with code {done.returncode}."
+    """Return the error message of a command. Of the progress before it, keep only the output of a build or of Compose."""
+    progress, _, message = f"\n{done.stderr}".rpartition("\nvotesync: ")
+    quoted = [line for line in progress.split("\n") if line.startswith(("  build | ", "  compose | "))]
+    return "\n".join([*quoted, message.strip() or f"A command exited with code {done.returncode}."])
 
 
 def run_docker(*words: str) -> list[str]:
@@ -217,7 +225,7 @@ def remove_images(name: str) -> None:
 
 def describe_failed_start(outcome: str, evidence: str, error: str) -> Result:
     others = [Answer(each, Reply.NOT_TESTED, "there was no run") for each in Question if each is not Question.RUNS]
-    return Result(outcome, error, details=[error], answers=[Answer(Question.RUNS, Reply.NO, evidence), *others])
+    return Result(outcome, error, answers=[Answer(Question.RUNS, Reply.NO, evidence), *others])
 
 
 def judge_failed_start(project: Project, error: str, exit_code: int) -> Result:
@@ -243,14 +251,15 @@ def start_project(project: Project) -> Result | None:
         project.other_services = others
         up = project.run_compose("up", "--detach", "--build", "--no-deps", "--", *others)
         if up.returncode:
-            project.transcript.append(up.stderr)
-            return judge_failed_start(project, quote_error(up), ENVIRONMENT)
+            output = f"{up.stdout}{up.stderr}"  # Compose prints the output of a build on stdout
+            project.transcript.append(output)
+            return judge_failed_start(project, output.strip() or quote_error(up), ENVIRONMENT)
         project.transcript.append(f"Compose has started the other services: {', '.join(others)}.\n")
     return None
 
 
-def await_run(project: Project, options: argparse.Namespace) -> list[Service]:
-    """Wait until the run is complete or has stopped, and return its clients. Raises: NotGraded, OSError."""
+def await_run(project: Project, options: argparse.Namespace) -> tuple[list[Service], bool]:
+    """Wait for the end of the run. Return its clients, and whether the time limit has ended it. Raises: NotGraded, OSError."""
     began = time.time()
     rows = list(map(json.loads, project.run_votesync("ps --json").stdout.splitlines()))
     nodes = {row["service"] for row in rows if row["role"] == "node"}
@@ -280,15 +289,16 @@ def await_run(project: Project, options: argparse.Namespace) -> list[Service]:
         project.wait_until(is_over, options.seconds)
     elif wait.returncode != TIMED_OUT and not is_over():
         raise NotGraded(quote_error(wait))
+    has_reached_limit = time.time() >= began + options.seconds and not is_over()
     if project.has_messages(options.messages):
         project.stop.wait(SETTLE_SECONDS)
-    return list_clients()
+    return list_clients(), has_reached_limit
 
 
-def judge_row(
+def complete_facts(
     row: Row, required: int | None, clients: Sequence[Service] = (), calm: Row | None = None, idle_seconds: float = 0
-) -> Conclusion:
-    """Let votesync judge the last row of `verify --json` or `chaos --json`, with the facts that only this script has.
+) -> RunFacts:
+    """Return the facts in the last row of `verify --json` or `chaos --json`, with those that only this script has.
 
     These are the required messages, the `clients` that it has started itself, the row of the `calm` run before, and the
     `idle_seconds` without a write after which it has ended the run.
@@ -308,7 +318,46 @@ def judge_row(
         file = file._replace(problems=[*file.problems, "a client's numbers repeat or have gaps, unlike in the calm run"])
     if calm and facts.chaos and facts.chaos.ending == "stalled":
         facts = facts._replace(chaos=facts.chaos._replace(calm_messages=RunFacts.from_json(calm["facts"]).file.most_messages))
-    return decide_outcome(facts._replace(file=file, state=state, expected_messages=required or facts.expected_messages))
+    return facts._replace(file=file, state=state, expected_messages=required or facts.expected_messages)
+
+
+def judge_row(row: Row, required: int | None, calm: Row | None = None) -> Conclusion:
+    """Let votesync judge the last row of `chaos --json`."""
+    return decide_outcome(complete_facts(row, required, calm=calm))
+
+
+def omit_end_of_run(facts: RunFacts) -> RunFacts:
+    """Return the facts of a run that was not allowed to end. What its file still lacks is no mistake."""
+    is_incomplete = bool(facts.expected_messages) or facts.file.has_open_round or facts.file.is_partly_checked
+    return facts._replace(
+        file=facts.file._replace(is_partly_checked=is_incomplete),
+        state=facts.state._replace(finished_clients=(), unanswered=0, stalled_seconds=0),
+        expected_messages=None,
+    )
+
+
+def explain_time_limit(run: Result, required: int | None, seconds: int) -> Result:
+    """Name the time limit in the answers that it has left open. A mistake that was found before the limit stays one."""
+    limit = f"the time limit of {plural(seconds, 'second')}"
+    count = f" with {run.messages} of the {required} messages" if required else ""
+    reasons = {
+        Question.RUNS: f"nothing has crashed, but the run had not ended at {limit}",
+        Question.MESSAGES: f"the run was stopped at {limit}{count}",
+    }
+    answers = [
+        Answer(each.question, Reply.NOT_TESTED, reasons[each.question])
+        if each.question in reasons and each.answer not in FAILURES
+        else each
+        for each in run.answers
+    ]
+    heading = run.heading if list_failures(answers) else f"No mistake found before {limit}"
+    return run._replace(heading=heading, answers=answers, advice="To let this run finish, raise --seconds.")
+
+
+def list_failures(answers: Iterable[Answer]) -> list[Answer]:
+    """Return the answers that decide against a run, the worst first. The format does not decide an outcome."""
+    failures = [each for each in answers if each.answer in FAILURES and each.question is not Question.FORMAT]
+    return sorted(failures, key=lambda each: REPLY_RANKS.index(each.answer))
 
 
 def read_rows(done: subprocess.CompletedProcess[str]) -> list[Row]:
@@ -346,19 +395,31 @@ def format_commands(project: Project, *tests: str) -> str:
 
 
 def summarize_calm_run(
-    rows: list[Row], required: int | None, clients: Sequence[Service], others: Sequence[str], idle_seconds: float = 0
+    rows: list[Row],
+    required: int | None,
+    clients: Sequence[Service],
+    others: Sequence[str],
+    idle_seconds: float = 0,
+    reached_limit: int = 0,
 ) -> Result:
-    """Return the result for the rows of `verify --json`. Of the `clients`, votesync does not know the `others`."""
+    """Return the result for the rows of `verify --json`. Of the `clients`, votesync does not know the `others`.
+
+    `reached_limit` is the time limit in seconds, if that has ended the run.
+    """
     summary = rows[-1]
-    conclusion = judge_row(summary, required, [client for client in clients if client.name in others], None, idle_seconds)
-    sentence = f"{conclusion.sentence} {summary['older_lines']}".strip()
+    facts = complete_facts(summary, required, [client for client in clients if client.name in others], None, idle_seconds)
+    file = facts.file
+    is_cut_short = reached_limit and not (required and file.most_messages >= required)
+    conclusion = decide_outcome(omit_end_of_run(facts) if is_cut_short else facts)
     details = [*list_details(rows, conclusion.outcome), *filter(None, [summary["older_lines"]])]
-    file = RunFacts.from_json(summary["facts"]).file
     count = file.unread_lines if file.has_own_format else summary["blocks"]
-    run = Result(conclusion.outcome.value, sentence, count, details, "", conclusion.heading, conclusion.answers)
+    run = Result(conclusion.outcome.value, "", count, details, (), conclusion.heading, conclusion.answers)
+    if is_cut_short:
+        run = explain_time_limit(run, None if file.unread_lines else required, reached_limit)
     if conclusion.outcome in PASSES and not (required or clients):
-        doubt = "No service is known to be a client, so without --messages it is unknown whether all messages were sent."
-        return run._replace(outcome=COMPLETION_UNKNOWN, sentence=f"{doubt} {sentence}", details=[doubt, *details])
+        doubt = "No service is known to be a client, so it is unknown whether all messages were sent."
+        advice = f"{doubt} Give their number with --messages. {run.advice}".strip()
+        return run._replace(outcome=COMPLETION_UNKNOWN, details=[doubt, *details], advice=advice)
     return run
 
 
@@ -371,28 +432,51 @@ def record_last_lines(project: Project) -> None:
 def check_calm_run(project: Project, result: Path, options: argparse.Namespace) -> Result:
     """Run a project without faults, and keep its file. Raises: NotGraded, OSError."""
     if failure := start_project(project):
-        return failure._replace(commands=format_commands(project))
+        return failure._replace(commands=[format_commands(project)])
     began = time.time()
-    clients = await_run(project, options)
-    is_late = time.time() > began + options.seconds
+    clients, has_reached_limit = await_run(project, options)
     quiet = project.measure_quiet_seconds(began)
     verify = project.run_votesync("verify --json")
     (result / "verify.jsonl").write_text(verify.stdout, "utf-8")
     (result / "output.txt").write_bytes(project.read_output())
-    rows = read_rows(verify)
-    run = summarize_calm_run(rows, options.messages, clients, project.other_services, quiet if quiet >= options.idle else 0)
-    if run.outcome in PASSES:  # `verify` does not know the required messages, and would speak of clients that still run
+    run = summarize_calm_run(
+        read_rows(verify),
+        options.messages,
+        clients,
+        project.other_services,
+        idle_seconds=quiet if quiet >= options.idle else 0,
+        reached_limit=options.seconds if has_reached_limit else 0,
+    )
+    is_only_late = has_reached_limit and not list_failures(run.answers)
+    if run.outcome in PASSES or is_only_late:  # `verify` knows neither the required messages nor the limit, and would mislead
         return run
     project.run_votesync("verify")
     if run.outcome in (Outcome.NOT_FINISHED, Outcome.NOT_TESTED) and not run.details:
         run = run._replace(details=[verify.stderr])  # it shows where each service has stopped
-    if run.outcome == Outcome.NOT_FINISHED and is_late:
-        limit = f"The run has reached the limit of --seconds {options.seconds}."
-        run = run._replace(sentence=f"{run.sentence} {limit}", details=[limit, *run.details])
     if run.outcome == Outcome.NOT_FINISHED and project.other_services:  # `verify` does not quote them
         record_last_lines(project)
         run = run._replace(details=[*run.details, LAST_LINES])
-    return run._replace(commands=f"{format_commands(project, f'wait --idle {options.idle}')}; votesync verify")
+    return run._replace(commands=[f"{format_commands(project, f'wait --idle {options.idle}')}; votesync verify"])
+
+
+def omit_options(answer: Answer) -> Answer:
+    """Return an answer of `chaos` without its advice on options, which this script has chosen and a student cannot change."""
+    if answer.answer in FAILURES:  # it may quote an error of the student's program, with that program's options
+        return answer
+    sentences = [sentence for sentence in answer.evidence.split(". ") if " --" not in sentence]
+    return answer._replace(evidence=". ".join(sentences) or "too few writes could be tested")
+
+
+def summarize_slow_run(summary: Row, required: int | None, calm: Row, commands: str, seconds: int) -> Result:
+    """Return the result for the last row of `chaos --json`, which has run for at most so many `seconds`."""
+    conclusion = judge_row(summary, required, calm)
+    details = summary["violation"] if conclusion.outcome in FINDINGS else ()
+    answers = list(map(omit_options, conclusion.answers))
+    run = Result(conclusion.outcome.value, "", summary["messages"], details, [commands], conclusion.heading, answers)
+    if conclusion.outcome == Outcome.NOT_TESTED and summary["facts"]["chaos"]["ending"] == "writing":
+        limit = f"It was stopped at its time limit of {plural(seconds, 'second')}."
+        return run._replace(details=[limit], advice="To give the test with slow nodes more time, raise --pauses.")
+    return run
 
 
 def check_slow_run(project: Project, result: Path, options: argparse.Namespace, *, has_other_services: bool) -> Result:
@@ -401,81 +485,107 @@ def check_slow_run(project: Project, result: Path, options: argparse.Namespace, 
     if not has_other_services:  # votesync would not start those
         words += " --fresh"
     elif failure := start_project(project):
-        raise NotGraded(failure.sentence)
+        raise NotGraded(failure.error)
     summary = read_rows(project.run_votesync(f"{words} --json", seconds=options.pauses + COMMAND_SECONDS))[-1]
     (result / "output-under-pauses.txt").write_bytes(project.read_output())
     project.transcript.append("\n".join([f"$ votesync {words}", *summary["explanation"], ""]))
     calm = json.loads((result / "verify.jsonl").read_bytes().splitlines()[-1])
-    conclusion = judge_row(summary, options.messages, calm=calm)
-    details = summary["violation"] if conclusion.outcome in FINDINGS else ()
-    if conclusion.outcome == Outcome.NOT_FINISHED:
-        record_last_lines(project)
-        details = [*details, LAST_LINES]
-    sentence = conclusion.sentence
-    if conclusion.outcome == Outcome.NOT_TESTED and summary["facts"]["chaos"]["ending"] == "writing":
-        sentence += f" The teacher's option --pauses has limited this test to {options.pauses} s."
     commands = format_commands(project, words) if has_other_services else f"votesync {words}"
-    return Result(
-        conclusion.outcome.value, sentence, summary["messages"], details, commands, conclusion.heading, conclusion.answers
-    )
+    run = summarize_slow_run(summary, options.messages, calm, commands, options.pauses)
+    if run.outcome == Outcome.NOT_FINISHED:
+        record_last_lines(project)
+        return run._replace(details=[*run.details, LAST_LINES])
+    return run
 
 
-def combine_answers(calm: Answer, slow: Answer) -> Answer:
+def combine_answers(calm: Answer, slow: Answer, *, has_calm_passed: bool) -> Answer:
     """Return the answer that says more. If both are the same, only two writers are tested better by slow nodes."""
+    needs_whole_run = calm.question in (Question.RUNS, Question.MESSAGES)
+    if needs_whole_run and not has_calm_passed and slow.answer not in FAILURES:  # the test may end before the clients do
+        return calm
     slow = slow._replace(evidence=f"with slow nodes, {slow.evidence}")
     pair = (slow, calm) if calm.question is Question.WRITERS else (calm, slow)
     return min(pair, key=lambda each: REPLY_RANKS.index(each.answer))
 
 
 def combine_runs(calm: Result, slow: Result | None) -> Result:
-    """Return the one verdict that the feedback, the notes and the console give. Only a `calm` pass has a `slow` run."""
+    """Return the one verdict that the feedback, the notes and the console give."""
     if slow is None:
         return calm
-    answers = list(map(combine_answers, calm.answers, slow.answers)) or calm.answers
-    if slow.outcome in FINDINGS:
-        heading = "The calm run has passed, but the test with slow nodes has not"
-        is_explained = any(each.answer in FAILURES and each.question is not Question.FORMAT for each in answers)
-        details = [*(() if is_explained else [slow.sentence]), *slow.details, SLOW_TEST]
-        slow = slow._replace(outcome=f"{slow.outcome} (with slow nodes)", sentence=f"{heading}.\n{slow.sentence}")
-        return slow._replace(details=details, heading=heading, answers=answers)
-    sentence = f"Calm run. {calm.sentence}\nWith slow nodes. {slow.sentence}"
+    has_calm_passed = calm.outcome in PASSES
+    answers = list(map(partial(combine_answers, has_calm_passed=has_calm_passed), calm.answers, slow.answers)) or calm.answers
     outcome = calm.outcome if slow.outcome == calm.outcome else f"{calm.outcome} (with slow nodes: {slow.outcome})"
+    both = calm._replace(outcome=outcome, answers=answers, advice=" ".join(filter(None, [calm.advice, slow.advice])))
+    if slow.error:
+        return both._replace(details=[*calm.details, NO_SLOW_RESULT], advice=f"{both.advice} With slow nodes: {slow.error}")
+    has_new_failure = any(each not in calm.answers for each in list_failures(answers))
+    if has_new_failure or (has_calm_passed and slow.outcome in FINDINGS):
+        # The answers of the calm run may hide why the other one has not finished.
+        reasons = [] if has_new_failure else [f"With slow nodes, {slow.answers[0].evidence}."]
+        details = [*calm.details, *reasons, *slow.details, SLOW_TEST]
+        both = both._replace(details=details, commands=[*calm.commands, *slow.commands])
+        if has_calm_passed:
+            heading = "The run without delays has passed, but the test with slow nodes has not"
+            return both._replace(outcome=f"{slow.outcome} (with slow nodes)", heading=heading)
+        return both._replace(heading=f"Without delays: {calm.heading}. With slow nodes: {slow.heading}")
+    if list_failures(answers):
+        return both
     has_tested_writers = any(each.question is Question.WRITERS and each.answer is Reply.YES for each in slow.answers)
-    details = (
-        [SLOW_PASS]
-        if slow.outcome in PASSES and has_tested_writers
-        else [NO_SLOW_RESULT, *(() if slow.answers else [slow.sentence])]
-    )
-    return calm._replace(outcome=outcome, sentence=sentence, details=[*calm.details, *details], answers=answers)
+    remarks = [SLOW_PASS] if has_tested_writers else [NO_SLOW_RESULT, *slow.details]
+    return both._replace(details=[*calm.details, *remarks])
 
 
 def wrap_texts(texts: Iterable[str], indent: str = "") -> list[str]:
-    lines = hide_copy_path("\n".join(texts)).splitlines()
+    lines = escape_codes(hide_copy_path("\n".join(texts))).splitlines()
     return [
         part for line in lines for part in textwrap.wrap(line, FEEDBACK_WIDTH, subsequent_indent=indent, break_on_hyphens=False)
     ]
 
 
+def format_answer(answer: Answer) -> str:
+    return f"{TITLES[answer.question]} {answer.answer.capitalize()}: {answer.evidence}."
+
+
 def format_answers(answers: Iterable[Answer]) -> list[str]:
-    texts = (f"{TITLES[each.question]} {each.answer.capitalize()}: {each.evidence}." for each in answers)
-    return wrap_texts(texts, indent="  ")
+    return wrap_texts(map(format_answer, answers), indent="  ")
+
+
+def format_repetition(commands: Sequence[str]) -> list[str]:
+    """Return the lines with which the feedback ends if something has failed."""
+    if not commands:
+        return []
+    setting = f"export {OUTPUT_VARIABLE}={shlex.quote(file)}; " if (file := os.environ.get(OUTPUT_VARIABLE)) else ""
+    runs = "both runs" if commands[1:] else "the run"
+    return [
+        f"transcript.txt has the full output. To repeat {runs} in your project:",
+        *(f"  {setting}{each}" for each in commands),
+    ]
 
 
 def format_feedback(verdict: Result) -> str:
     """Return feedback.txt, with the failures first. Long details lose their middle: an error often ends with its cause."""
-    failed = [each for each in verdict.answers if each.answer in FAILURES and each.question is not Question.FORMAT]
-    failed.sort(key=lambda each: REPLY_RANKS.index(each.answer))
-    start = [f"Outcome: {verdict.outcome}", f"{verdict.heading}." if verdict.heading else "", *format_answers(failed)]
+    failed = list_failures(verdict.answers)
+    heading = [f"{verdict.heading}."] if verdict.heading else []
+    start = [f"Outcome: {verdict.outcome}", *wrap_texts(heading), *format_answers(failed)]
     end = format_answers(each for each in verdict.answers if each not in failed)
-    details = wrap_texts(verdict.details if verdict.answers else [verdict.sentence, *verdict.details])
-    setting = f"export {OUTPUT_VARIABLE}={shlex.quote(file)}; " if (file := os.environ.get(OUTPUT_VARIABLE)) else ""
-    repetition = ["transcript.txt has the full output. To repeat the run in your project:", f"  {setting}{verdict.commands}"]
-    repetition = repetition if verdict.commands else []
+    if verdict.error and verdict.answers:
+        end = ["The other questions were not tested, because there was no run."]
+    if any(each.question is Question.FORMAT and each.answer in FAILURES for each in verdict.answers):
+        end += FORMAT_RULE.splitlines()
+    details = wrap_texts([verdict.error, *verdict.details])
+    repetition = format_repetition(verdict.commands)
     room = max(MIN_DETAIL_LINES, FEEDBACK_LINES - len(start) - len(end) - len(repetition))
     if len(details) > room:
         details[(room - 1) // 2 : -(room // 2)] = ["…"]
     lines = [*start, *details, *end] if failed else [*start, *end, *details]
     return "\n".join([*lines, *repetition, ""])
+
+
+def format_notes(verdict: Result) -> str:
+    """Return what the teacher needs beside the columns: the reason for each answer that is no "yes", and what to change."""
+    reasons = [format_answer(each) for each in verdict.answers if each.answer is not Reply.YES]
+    texts = [verdict.error] if verdict.error else [f"{verdict.heading}.", *reasons, verdict.advice]
+    return " ".join(hide_copy_path(" ".join(texts)).split())
 
 
 def list_mounted_paths(project: Project) -> Iterator[Path]:
@@ -539,20 +649,21 @@ def open_copy(submission: Path, name: str, stop: Event, transcript: list[str]) -
     finally:
         shutil.rmtree(scratch, ignore_errors=True)
         if scratch.exists():
-            print(f"{submission.name}: a container has left files in {scratch} that only root can remove", file=sys.stderr)
+            print_line(f"{submission.name}: a container has left files in {scratch} that only root can remove")
 
 
 def check_submission(
     submission: Path, result: Path, stop: Event, transcript: list[str], options: argparse.Namespace
 ) -> tuple[Result, Result | None]:
-    """Run a submission calmly and, if that shows no mistake, with slow nodes. Raises: NotGraded, OSError."""
+    """Run a submission without faults and, if its nodes write, with slow nodes. Raises: NotGraded, OSError."""
     name = f"class-{hashlib.sha256(bytes(result.parent)).hexdigest()[:12]}"  # no other project here has this name
     remove_containers(name)  # an earlier check may have been killed, or may have failed to clean up
     remove_images(name)
     try:
         with open_copy(submission, name, stop, transcript) as project:
             calm = check_calm_run(project, result, options)
-        if not options.pauses or calm.outcome not in PASSES:
+            has_written = not calm.error and bool(project.read_output())
+        if not (options.pauses and has_written):
             return calm, None
         try:
             with open_copy(submission, name, stop, transcript) as second:
@@ -571,7 +682,7 @@ def write_feedback(result: Path, calm: Result, slow: Result | None) -> Row:
         "outcome": calm.outcome,
         "messages": calm.messages,
         "under_pauses": slow.outcome if slow else "",
-        "notes": " ".join(hide_copy_path(verdict.sentence).split()),
+        "notes": format_notes(verdict),
         "headline": verdict.outcome,
         **{each.question.value: each.answer.value for each in verdict.answers},
     }
@@ -594,7 +705,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter, allow_abbrev=False)
     parser.add_argument("submissions", type=Path)
     parser.add_argument("results", type=Path)
-    parser.add_argument("--seconds", type=int, default=120, help="how long to wait for a project's clients (%(default)s)")
+    parser.add_argument("--seconds", type=int, default=120, help="time limit of the run without faults (%(default)s)")
     parser.add_argument("--messages", type=int, metavar="N", help="how many the assignment requires, of all clients together")
     parser.add_argument(
         "--idle",

@@ -8,6 +8,7 @@ Other options go to `votesync grade`, as `--only` does. docs/guides/teaching.md 
 import argparse
 import json
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -17,7 +18,7 @@ from threading import Event
 from typing import Any
 
 from votesync_cli.lab.classroom.folders import NotGraded
-from votesync_cli.lab.classroom.grading import NOT_GRADED, grade_class
+from votesync_cli.lab.classroom.grading import NOT_GRADED, grade_class, print_line
 from votesync_cli.lab.classroom.program import run_program
 from votesync_cli.lab.grade.failure_report import omit_shown_faults
 from votesync_cli.lab.grade.promises import PROMISES, REPORT_ORDER
@@ -77,10 +78,14 @@ def run_grade(submission: Path, result: Path, arguments: list[str], minutes: flo
     except subprocess.TimeoutExpired:
         end_process(grading, CLEANUP_SECONDS)
         if grading.returncode < 0:
-            raise NotGraded(f"`votesync grade` reported nothing within the time limit (--minutes {minutes:g}).") from None
+            raise NotGraded(f"`votesync grade` reported nothing within {describe_limit(minutes)}.") from None
         *rows, summary = read_rows(result, grading.returncode)
         return [*rows, {**summary, "reached_minutes": minutes}]
     return read_rows(result, grading.returncode)
+
+
+def describe_limit(minutes: float) -> str:
+    return f"the time limit of {minutes:g} {'minute' if minutes == 1 else 'minutes'}"
 
 
 def read_rows(result: Path, exit_code: int) -> list[Row]:
@@ -125,18 +130,31 @@ def format_breaches(summary: Row) -> list[str]:
     return [line for breach in summary["contract"] for line in format_failure("The contract is not kept", breach, [])]
 
 
-def format_report(rows: list[Row], verdict: str) -> str:
-    """Return the grades, and the first counterexample of each broken promise."""
+def format_grade(promise: Row) -> str:
+    reason = f" ({promise['reason']})" if "reason" in promise else ""
+    return f"{promise['grade']:<14} {promise['means']}{reason}"
+
+
+def format_report(rows: list[Row], verdict: str, required: list[str], arguments: list[str]) -> str:
+    """Return the grades and the first counterexample of each broken promise. What the assignment requires comes first."""
     summary = rows[-1]
     promises = list_promises(rows)
-    lines = [summary["sentence"], *filter(None, [verdict]), ""]
-    for promise in promises:
-        reason = f" ({promise['reason']})" if "reason" in promise else ""
-        lines.append(f"{promise['grade']:<14} {promise['means']}{reason}")
+    counted = [promise for promise in promises if not required or promise["promise"] in required]
+    others = [promise for promise in promises if promise not in counted]
+    lines = [*filter(None, [verdict]), summary["sentence"], ""]
+    if required:
+        lines.append(
+            "The assignment requires these promises. Each one that is kept earns a point, and so does the node contract."
+        )
+    lines += map(format_grade, counted)
+    if others:
+        lines += ["", "The assignment does not require these promises:", *map(format_grade, others)]
     shown_by_run: dict[str, list[QuotedLine]] = {}
-    for promise in promises:
+    for promise in *counted, *others:
         lines += format_counterexample(rows, promise, shown_by_run)
-    return "\n".join([*lines, *format_breaches(summary), "", *summary["notes"], ""])
+    repetition = ["To repeat the grading, run this command in the folder of your program. Any option above belongs to it."]
+    repetition.append(f"  votesync grade {shlex.join(arguments)}")
+    return "\n".join([*lines, *format_breaches(summary), "", *summary["notes"], *repetition, ""])
 
 
 def decide_outcome(summary: Row, required_grades: list[str]) -> str:
@@ -168,8 +186,8 @@ def explain_no_score(summary: Row) -> str:
     left = f"with {plural(summary['runs_left'], 'run')} left"
     if "reached_minutes" not in summary:
         return f"No score: the grading was stopped {left}, and has to be repeated."
-    limit = f"--minutes {summary['reached_minutes']:g}"
-    return f"No score: the grading reached its time limit ({limit}) {left}, and has to be repeated with a higher limit."
+    limit = describe_limit(summary["reached_minutes"])
+    return f"No score: the grading reached {limit} {left}, and has to be repeated with a higher limit."
 
 
 def build_gradescope_results(rows: list[Row], counted: list[str], verdict: str, objection: str = "") -> Row:
@@ -253,9 +271,9 @@ def grade_copy(
 
     def try_folder(scratch: Path, folder: Path, place: Path) -> list[str]:
         if place.parts:
-            print(f"{result.name}: the program is in {place}")
+            print_line(f"{result.name}: the program is in {place}")
         if (folder / "requirements.txt").exists():
-            print(f"{result.name}: requirements.txt is not installed; see docs/guides/teaching.md")
+            print_line(f"{result.name}: requirements.txt is not installed; see docs/guides/teaching.md")
         if user is not None:
             give_to_user(scratch, user)
         if stop.is_set():
@@ -290,7 +308,7 @@ def write_reports(result: Path, rows: list[Row], arguments: list[str], required:
     summary = rows[-1]
     grades = {row["promise"]: row["grade"] for row in rows if "means" in row}
     outcome = decide_outcome(summary, [grades[promise] for promise in required])
-    verdict = f"The assignment requires {', '.join(required)}. Outcome: {outcome}." if required else ""
+    verdict = f"Outcome for the promises that the assignment requires: {outcome}." if required else ""
     no_score = explain_no_score(summary)
     objection = no_score or find_objection(summary, required)
     results = build_gradescope_results(rows, required or list_counted_promises(grades, arguments), verdict, objection)
@@ -298,15 +316,16 @@ def write_reports(result: Path, rows: list[Row], arguments: list[str], required:
     if not no_score:
         verdict += f" Score: {score} of {len(results['tests'])}."
     verdict = f"{verdict}\n{objection}".strip()
-    (result / "report.txt").write_text(format_report(rows, verdict), "utf-8")
+    (result / "report.txt").write_text(format_report(rows, verdict, required, arguments), "utf-8")
     write_results(result, results)
+    advice = "Raise --minutes." if no_score and "reached_minutes" in summary else ""
     return {
         "outcome": outcome,
         "runs": summary["runs"],
         "runs_left": summary["runs_left"],
         **grades,
         "missing": " ".join(promise for promise in required if grades[promise] != "kept"),
-        "notes": " ".join([no_score, *summary["notes"]]).strip(),
+        "notes": " ".join(filter(None, [no_score, advice, *summary["notes"]])),
         "score": "" if no_score else score,
         "headline": f"{outcome}. {no_score}" if no_score else outcome,
     }

@@ -90,17 +90,17 @@ def check_class(directory, *options):
 
 
 def test_a_project_is_judged_by_its_own_run(tmp_path, submit):
-    submit("al", "", step="RUN exit 7")
+    submit("al", "", step="RUN echo error $((6 * 7)) && exit 7")
     original = submit("Inês Sá/lab 3: votação", FIRST + END + SECOND + END, step="USER 1234")
     (tmp_path / "submissions/cy").mkdir()
     code, table, feedback = check_class(tmp_path, "--messages", "2", "--pauses", "0")
     assert table["outcome"] == {"Inês Sá": "order-not-tested", "al": "does-not-build", "cy": "not graded"}, feedback
     assert table["messages"] == {"Inês Sá": "2", "al": "", "cy": ""}
     assert code == 1
-    assert "RUN exit 7" in feedback
+    assert "error 42" in feedback
     assert "No mistake found, and there are no rounds to sort." in feedback
     assert table["keeps_running"] == {"Inês Sá": "yes", "al": "no", "cy": ""}
-    assert "RUN exit 7" in (tmp_path / "results/al/transcript.txt").read_text("utf-8")
+    assert "error 42" in (tmp_path / "results/al/transcript.txt").read_text("utf-8")
     assert "output.txt passes" not in feedback
     assert (tmp_path / "results/Inês Sá/output.txt").read_text("utf-8") == FIRST + END + SECOND + END
     assert (original / "shared_data/output.txt").read_text("utf-8") == FIRST + SECOND + END
@@ -117,6 +117,7 @@ def test_no_project_disturbs_the_next(tmp_path, submit):
     code, table, feedback = check_class(tmp_path, "--messages", "2", "--pauses", "2", "--idle", "10")
     outcomes = {"al": "not-finished", "bo": "mistake", "cy": "no-mistake", "di": "does-not-start", "ed": "no-mistake"}
     assert table["outcome"] == outcomes, feedback
-    assert table["under_pauses"] == {"al": "", "bo": "", "cy": "not-tested", "di": "", "ed": "not-tested"}, feedback
+    assert [student for student, outcome in table["under_pauses"].items() if outcome] == ["al", "bo", "cy", "ed"], feedback
+    assert (table["under_pauses"]["cy"], table["under_pauses"]["ed"]) == ("not-tested", "not-tested"), feedback
     assert "$ votesync chaos --kinds slow --seed 1" in (tmp_path / "results/ed/transcript.txt").read_text("utf-8")
     assert code == 0

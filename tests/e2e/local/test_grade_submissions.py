@@ -216,7 +216,7 @@ def test_a_mark_is_about_the_program_and_not_about_its_packing(tmp_path):
 
 
 @pytest.mark.parametrize("grade", ["kept", "broken"])
-def test_a_grading_that_reaches_the_time_limit_has_no_score_and_names_the_option(tmp_path, grade):
+def test_a_grading_that_reaches_the_time_limit_has_no_score_and_only_the_teacher_is_told_the_option(tmp_path, grade):
     summary = {"outcome": "", "contract": [], "runs": 1, "runs_left": 21, "sentence": "", "notes": [], "reached_minutes": 15}
     rows = [{"promise": "no-loss", "means": "", "grade": grade}, summary]
     cells = runpy.run_path(str(SCRIPT))["write_reports"](tmp_path, rows, ["python node.py"], ["no-loss"])
@@ -224,4 +224,18 @@ def test_a_grading_that_reaches_the_time_limit_has_no_score_and_names_the_option
     assert cells["score"] == ""
     assert "Score:" not in report
     for text in cells["notes"], cells["headline"], report, (tmp_path / "results.json").read_text("utf-8"):
-        assert "(--minutes 15) with 21 runs left" in text
+        assert "the time limit of 15 minutes with 21 runs left" in text
+        assert ("--minutes" in text) == (text == cells["notes"])
+
+
+def test_a_report_says_which_promises_count_and_how_to_repeat_the_grading(tmp_path):
+    summary = {"outcome": "", "contract": [], "runs": 1, "runs_left": 0, "sentence": "", "notes": [], "silent": False}
+    rows = [
+        {"promise": "order", "means": "Sorted", "grade": "broken"},
+        {"promise": "no-loss", "means": "Whole", "grade": "kept"},
+    ]
+    runpy.run_path(str(SCRIPT))["write_reports"](tmp_path, [*rows, summary], ["python node.py", "--only", "calm"], ["no-loss"])
+    report = (tmp_path / "report.txt").read_text("utf-8")
+    assert "kept           Whole\n\nThe assignment does not require these promises:\nbroken         Sorted\n" in report
+    assert "no-loss" not in report
+    assert report.endswith("  votesync grade 'python node.py' --only calm\n")

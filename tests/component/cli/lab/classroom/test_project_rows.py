@@ -1,6 +1,7 @@
 """examples/check_projects.py gives `no-mistake` only with evidence that the run was complete, and one verdict on both runs."""
 
 import runpy
+import subprocess
 import sys
 from threading import Event
 
@@ -30,7 +31,8 @@ SORTED_FILE = FileFacts(
     has_uneven_numbers=False,
 )
 TESTED = ChaosFacts("writing", tested=5, clients=3, written=30, minimum=10)
-PASSED = Result("no-mistake", "No mistake found.", 30)
+LOCKED = TESTED._replace(delays_writes=True, required_delays=3, tested_writes=9, tested_writers=3)
+ANSWER_COLUMNS = SCRIPT["COLUMNS"][5:]
 
 
 def build_row(chaos=None, **changes):
@@ -46,8 +48,19 @@ def build_row(chaos=None, **changes):
     }
 
 
-def summarize(clients, *, required, **changes):
-    return SCRIPT["summarize_calm_run"]([build_row(**changes)], required, clients, ["client"])
+def summarize(clients, *, required, reached_limit=0, **changes):
+    return SCRIPT["summarize_calm_run"]([build_row(**changes)], required, clients, ["client"], reached_limit=reached_limit)
+
+
+def summarize_slow(chaos=LOCKED, **changes):
+    row = build_row(chaos, **changes) | {"messages": 30, "violation": []}
+    return SCRIPT["summarize_slow_run"](row, 30, build_row(), "votesync chaos", 45)
+
+
+def write_feedback(directory, calm, slow=None):
+    """Return the cells of the table, and the text of feedback.txt."""
+    cells = SCRIPT["write_feedback"](directory, calm, slow)
+    return cells, (directory / "feedback.txt").read_text("utf-8")
 
 
 @pytest.mark.parametrize(
@@ -85,9 +98,9 @@ def test_a_hang_is_named_first_although_votesync_does_not_know_the_client():
 def test_the_table_has_the_answer_of_the_run_that_says_more(tmp_path):
     calm = summarize(FINISHED, required=30)
     conclusion = SCRIPT["judge_row"](build_row(TESTED._replace(two_writers="b opened the file too")), 30)
-    slow = Result(conclusion.outcome, conclusion.sentence, answers=conclusion.answers)
+    slow = Result(conclusion.outcome, answers=conclusion.answers)
     cells = SCRIPT["write_feedback"](tmp_path, calm, slow)
-    assert [cells[column] for column in SCRIPT["COLUMNS"][5:]] == ["yes", "yes", "probably not", "yes", "yes"]
+    assert [cells[column] for column in ANSWER_COLUMNS] == ["yes", "yes", "probably not", "yes", "yes"]
     third_line = (tmp_path / "feedback.txt").read_text("utf-8").splitlines()[2]
     assert third_line.startswith("One writer at a time? Probably not: with slow nodes, b opened the file too.")
 
@@ -131,25 +144,108 @@ def test_numbers_that_repeat_only_with_slow_nodes_are_a_possible_mistake(is_unev
 
 
 @pytest.mark.parametrize(
-    ("second", "headline", "mentions_pass"),
+    ("slow", "headline", "mentions_pass"),
     [
-        ("mistake", "mistake (with slow nodes)", False),
-        ("possible-mistake", "possible-mistake (with slow nodes)", False),
-        ("not-finished", "not-finished (with slow nodes)", False),
-        ("not-tested", "no-mistake (with slow nodes: not-tested)", True),
-        ("not graded", "no-mistake (with slow nodes: not graded)", True),
-        ("no-mistake", "no-mistake", True),
+        (summarize_slow(broken_rules={"order": "a round is not sorted"}), "mistake (with slow nodes)", False),
+        (summarize_slow(problems=["a message is there twice"]), "possible-mistake (with slow nodes)", False),
+        (summarize_slow(LOCKED._replace(ending="stalled"), messages=27), "not-finished (with slow nodes)", False),
+        (summarize_slow(LOCKED._replace(tested=1, tested_writes=1)), "no-mistake (with slow nodes: not-tested)", True),
+        (Result("not graded", "Docker has stopped."), "no-mistake (with slow nodes: not graded)", True),
+        (summarize_slow(), "no-mistake", True),
     ],
 )
-def test_the_feedback_the_notes_and_the_console_give_one_verdict(tmp_path, second, headline, mentions_pass):
-    cells = SCRIPT["write_feedback"](tmp_path, PASSED, Result(second, "The second sentence."))
-    feedback = (tmp_path / "feedback.txt").read_text("utf-8")
-    assert (cells["outcome"], cells["under_pauses"]) == ("no-mistake", second)
+def test_the_feedback_the_notes_and_the_console_give_one_verdict(tmp_path, slow, headline, mentions_pass):
+    cells, feedback = write_feedback(tmp_path, summarize(FINISHED, required=30), slow)
+    assert (cells["outcome"], cells["under_pauses"]) == ("no-mistake", slow.outcome)
     assert cells["headline"] == headline
     assert feedback.startswith(f"Outcome: {headline}\n")
+    assert slow.error in cells["notes"]
     for text in feedback, cells["notes"]:
-        assert "The second sentence." in text
         assert ("No mistake found" in text) == mentions_pass
+
+
+@pytest.mark.parametrize(
+    ("clients", "changes"),
+    [
+        pytest.param(RUNNING, {}, id="the clients still send"),
+        pytest.param(FINISHED, {}, id="the nodes answer first and write later"),
+        pytest.param([], {"has_open_round": True}, id="the limit falls within a round, and no client is known"),
+    ],
+)
+def test_the_time_limit_blames_nobody_and_is_named(tmp_path, clients, changes):
+    calm = summarize(clients, required=30, reached_limit=120, messages=12, is_numbered=True, **changes)
+    cells, feedback = write_feedback(tmp_path, calm, summarize_slow(messages=9, is_numbered=True))
+    assert [cells[column] for column in ANSWER_COLUMNS] == ["not tested", "not tested", "yes", "yes", "yes"]
+    assert cells["outcome"] == "not-finished"
+    assert "Not tested: the run was stopped at the time limit of 120 seconds with 12 of the 30 messages." in feedback
+    assert "raise --seconds" in cells["notes"]
+    assert "--" not in feedback
+
+
+@pytest.mark.parametrize(
+    ("clients", "changes", "column", "answer"),
+    [
+        pytest.param(CRASHED, {}, "keeps_running", "no", id="a client has crashed"),
+        pytest.param(RUNNING, {"broken_rules": {"order": "unsorted"}}, "earliest_first", "no", id="a round is not sorted"),
+        pytest.param(RUNNING, {"problems": ["one is there twice"]}, "every_message", "probably not", id="a message repeats"),
+    ],
+)
+def test_the_time_limit_hides_no_mistake(tmp_path, clients, changes, column, answer):
+    cells, feedback = write_feedback(tmp_path, summarize(clients, required=30, reached_limit=120, messages=12, **changes))
+    assert cells[column] == answer
+    assert "No mistake found" not in feedback
+
+
+def test_a_correct_lock_is_credited_although_messages_are_missing(tmp_path):
+    cells, feedback = write_feedback(tmp_path, summarize(FINISHED, required=30, messages=29), summarize_slow())
+    assert (cells["every_message"], cells["one_writer"]) == ("no", "yes")
+    assert cells["headline"] == "not-finished (with slow nodes: no-mistake)"
+    assert "has found nothing either" not in feedback
+
+
+def test_the_feedback_has_the_failures_of_both_runs_and_both_commands(tmp_path):
+    calm = summarize(FINISHED, required=30, broken_rules={"order": "a round is not sorted"})
+    slow = summarize_slow(LOCKED._replace(two_writers="b wrote too"))
+    _, feedback = write_feedback(tmp_path, calm._replace(commands=["votesync verify"]), slow)
+    assert "Earliest time first? No: a round is not sorted." in feedback
+    assert "One writer at a time? Probably not: with slow nodes, b wrote too." in feedback
+    assert "has passed" not in feedback
+    assert feedback.endswith("  votesync verify\n  votesync chaos\n")
+
+
+@pytest.mark.parametrize(
+    "chaos",
+    [
+        pytest.param(LOCKED._replace(gaps=["The test ended early. To get the rest, raise --for."]), id="a pass with a gap"),
+        pytest.param(LOCKED._replace(tested=2), id="the test was too short"),
+        pytest.param(LOCKED._replace(tested=0, tested_writes=0, ending="finished"), id="the clients were too quick"),
+    ],
+)
+def test_neither_the_student_nor_the_teacher_is_told_to_change_an_option_of_chaos(tmp_path, chaos):
+    cells, feedback = write_feedback(tmp_path, summarize(FINISHED, required=30), summarize_slow(chaos))
+    assert "--" not in feedback
+    assert "--" not in cells["notes"].replace("--pauses", "")
+
+
+def test_a_wrong_format_is_shown_the_right_one(tmp_path):
+    _, feedback = write_feedback(tmp_path, summarize(FINISHED, required=30, format_differences=["line 3 is empty"]))
+    example = "Mensagem: client 2 time: 1797553545915993 - message: 1"
+    assert example in feedback
+    assert example in (ROOT / "docs/guides/teaching.md").read_text("utf-8")
+
+
+def test_the_feedback_has_the_output_of_a_failed_build_as_text(tmp_path):
+    stderr = "Step 2/2: RUN make\n  build | \x1b[31merror\x1b[0m: no `;`\x1b[2J\nvotesync: The build failed.\nSee above.\n"
+    error = SCRIPT["quote_error"](subprocess.CompletedProcess([], 4, "", stderr))
+    _, feedback = write_feedback(tmp_path, SCRIPT["describe_failed_start"]("does-not-build", "it does not build", error))
+    assert feedback.splitlines() == [
+        "Outcome: does-not-build",
+        "Starts and runs? No: it does not build.",
+        r"  build | error: no `;`\x1b[2J",
+        "The build failed.",
+        "See above.",
+        "The other questions were not tested, because there was no run.",
+    ]
 
 
 @pytest.mark.parametrize(("messages", "outcome"), [(30, "no-mistake"), (27, "not-finished")])
@@ -172,7 +268,7 @@ def test_the_feedback_quotes_the_mistake_and_not_an_earlier_difference_in_the_fo
 
 def test_a_long_error_keeps_its_beginning_and_its_end_within_30_lines():
     error = "\n".join(["The build has failed.", *["step " * 50] * 40, "No such package."])
-    lines = SCRIPT["format_feedback"](Result("does-not-build", error, commands="votesync up --fresh")).splitlines()
+    lines = SCRIPT["format_feedback"](Result("does-not-build", error, commands=["votesync up --fresh"])).splitlines()
     assert len(lines) == 30
     assert {"The build has failed.", "No such package.", "  votesync up --fresh"} <= set(lines)
 
