@@ -140,7 +140,7 @@ def format_report(rows: list[Row], verdict: str, required: list[str], arguments:
     summary = rows[-1]
     promises = list_promises(rows)
     counted = [promise for promise in promises if not required or promise["promise"] in required]
-    others = [promise for promise in promises if promise not in counted]
+    others = [promise for promise in promises if promise not in counted and promise["grade"] != "not exercised"]
     lines = [*filter(None, [verdict]), summary["sentence"], ""]
     if required:
         lines.append(
