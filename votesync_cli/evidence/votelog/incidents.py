@@ -17,7 +17,6 @@ from votesync_cli.evidence.votelog.downtimes import Downtime, MemberList, find_n
 from votesync_cli.evidence.votelog.events import Leader, Start
 from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod, find_fault_periods
 from votesync_cli.evidence.votelog.recording import ChaosFault, ManualAction, Recording, find_downtimes, find_stops
-from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.evidence.votelog.vote_stats import CONNECTION_LOST, LeadershipPeriod
 from votesync_cli.majority import includes_majority
 
@@ -41,6 +40,11 @@ class FaultSpan(NamedTuple):
     def is_about_nodes(self) -> bool:
         """Whether nodes were out of service, as opposed to a fault of `votesync fault`."""
         return self.kind in ("down", "paused", "removed")
+
+    @property
+    def is_delay(self) -> bool:
+        """Whether the slow test held a write of a node."""
+        return self.kind == "slow"
 
 
 class Incident(NamedTuple):
@@ -120,7 +124,7 @@ def list_incidents(
         elif logged := next((span for span in unclaimed if _is_part(injected, span.kind, span.start)), None):
             unclaimed.remove(logged)
         else:
-            incidents.append(Incident(_span_unlogged_fault(injected)))
+            incidents.append(Incident(_span_unlogged_fault(injected, names)))
     return sorted([*incidents, *_group_downtimes(others, downtimes, names)], key=attrgetter("span"))
 
 
@@ -142,11 +146,11 @@ def _is_part(fault: ChaosFault, kind: str, start: int) -> bool:
     return kind == fault.kind and fault.start - COMMAND_DELAY_US <= start < fault.end
 
 
-def _span_unlogged_fault(fault: ChaosFault) -> FaultSpan:
+def _span_unlogged_fault(fault: ChaosFault, names: NodeNames) -> FaultSpan:
     if fault.kind == "client":
         title = f"kill {', '.join(f'client {client}' for client in fault.targets)}"
         return FaultSpan(fault.start, fault.end, fault.kind, (), (), title, "started")
-    nodes = format_nodes(fault.targets)
+    nodes = names.name(*fault.targets)
     title = f"hold a write of {nodes}" if fault.kind == "slow" else f"{fault.kind} on {nodes}, which no node logged"
     return FaultSpan(fault.start, fault.end, fault.kind, fault.targets, (), title, "healed")
 

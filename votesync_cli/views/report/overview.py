@@ -1,11 +1,12 @@
-"""The chart of the whole run: throughput, below rows for the faults, added nodes, the outages and the leader. Does no I/O."""
+"""The chart of the whole run: throughput, below rows for the faults, delays, added nodes, outages and leaders. No I/O."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 
 from votesync_cli.evidence.votelog.incidents import FaultSpan
-from votesync_cli.views.report.chart import RIGHT_MARGIN, Chart, Scale
+from votesync_cli.evidence.votelog.text import format_duration
+from votesync_cli.views.report.chart import CHAR_WIDTH, RIGHT_MARGIN, Chart, Scale
 from votesync_cli.views.report.model import RunReport
 from votesync_cli.views.report.summary import format_seconds
 from votesync_cli.views.timeline.labels import LABEL_CHAR_WIDTH, LabelledBar, PlacedBar, place_bars, place_bars_in_order
@@ -22,16 +23,29 @@ def name_css_class(span: FaultSpan) -> str:
     return "down" if span.is_about_nodes else "fault"
 
 
+def fit_node_names(model: RunReport, nodes: Sequence[int], width: int) -> tuple[list[str], int]:
+    """Return the names of these nodes' lanes, and the margin that they need. A long name keeps its end, with its number."""
+    limit = int(width / 3 / CHAR_WIDTH)
+    names = [name if len(name) <= limit else f"…{name[1 - limit :]}" for name in map(model.names.name, nodes)]
+    return names, round(LABEL_CHAR_WIDTH * max(map(len, names), default=0)) + 16
+
+
 def make_overview_chart(model: RunReport, width: int, x: Scale, y: Scale, x_label: str) -> Chart:
-    """Return a chart with the rows above its axes, and with the outages shaded. The caller draws the throughput."""
+    """Return a chart with the rows above its axes, and with the outages shaded. The caller draws the throughput, if any."""
     right = width - RIGHT_MARGIN
+    delayed = {node for span in model.fault_spans if span.is_delay for node in span.nodes}
+    lanes = sorted(delayed.union(row.node for row in model.votes.nodes)) if delayed else []
+    lane_names, margin = fit_node_names(model, lanes, width)
+    margin = max(margin, LEFT_MARGIN)
 
     def make_bar(kind: str, start: int, end: int, label: str, tooltip: str) -> LabelledBar:
-        left, end_x = (LEFT_MARGIN + x.position_of(t) * (right - LEFT_MARGIN) for t in (start, end))
+        left, end_x = (margin + x.position_of(t) * (right - margin) for t in (start, end))
         return LabelledBar(kind, left, end_x, label, f"{tooltip}, from {format_seconds(start)} to {format_seconds(end)}")
 
     spans = [span for span in model.fault_spans if span.end >= x.low and span.start <= x.high]
-    faults = [make_bar(name_css_class(span), span.start, span.end, span.title, span.title) for span in spans]
+    faults = [
+        make_bar(name_css_class(span), span.start, span.end, span.title, span.title) for span in spans if not span.is_delay
+    ]
     additions = [
         make_bar("added", start, end, f"node {node} added", f"node {node} catches up") for node, start, end in model.additions
     ]
@@ -41,27 +55,35 @@ def make_overview_chart(model: RunReport, width: int, x: Scale, y: Scale, x_labe
         for period in model.votes.leaderships
         if period.end >= x.low and period.start <= x.high
     ]
-    groups = {
-        "faults": place_bars_in_order(faults, LEFT_MARGIN, width, MAX_FAULT_ROWS),
-        "members": place_bars(additions, LEFT_MARGIN, width, MAX_ADDITION_ROWS),
-        "no progress": place_bars(outages, LEFT_MARGIN, width, MAX_OUTAGE_ROWS),
-        "leader": list(_label_inside(leaders)),
-    }
-    row_counts = {name: max((placed.row + 1 for placed in bars), default=0) for name, bars in groups.items()}
-    chart = Chart(width, RATE_HEIGHT, x, y, x_label, above=1, left=LEFT_MARGIN, bar_rows=sum(row_counts.values()))
-    first_row = 0
-    for name, bars in groups.items():
-        if bars:
-            chart.draw_bar_rows(name, first_row, bars)
-        first_row += row_counts[name]
+    groups = [
+        ("faults", place_bars_in_order(faults, margin, width, MAX_FAULT_ROWS)),
+        ("members", place_bars(additions, margin, width, MAX_ADDITION_ROWS)),
+        ("no progress", place_bars(outages, margin, width, MAX_OUTAGE_ROWS)),
+        ("leader", list(_label_inside(leaders))),
+    ]
+    groups = [(name, bars) for name, bars in groups if bars]
+    for node, name in zip(lanes, lane_names, strict=True):  # a node that was never delayed has an empty lane
+        delays = [
+            make_bar("fault", span.start, span.end, format_duration(span.end - span.start), span.title)
+            for span in spans
+            if span.is_delay and node in span.nodes
+        ]
+        groups.append((name, list(_label_inside(delays))))
+    row_counts = [max((placed.row + 1 for placed in bars), default=1) for _, bars in groups]
+    if model.curves.rate:
+        chart = Chart(width, RATE_HEIGHT, x, y, x_label, above=1, left=margin, bar_rows=sum(row_counts))
+        chart.name_y_axis("messages/s")
+    else:
+        chart = Chart(width, 0, x, y._replace(ticks={}), x_label, left=margin, bar_rows=sum(row_counts))
+    for index, (name, bars) in enumerate(groups):
+        chart.draw_bar_rows(name, sum(row_counts[:index]), bars)
     for outage in model.outages:
         chart.draw_bar("outage", outage.start, outage.end, "")
-    chart.name_y_axis("messages/s")
     return chart
 
 
 def _label_inside(bars: Iterable[LabelledBar]) -> Iterable[PlacedBar]:
-    """Put the bars of the leaders into one row. A short one gets only the id of its node, or no label."""
+    """Put bars that do not overlap into one row. A short one gets only the id of its node, or no label."""
     for bar in bars:
         labels = (bar.label, bar.label.removeprefix("node "))
         label = next((label for label in labels if LABEL_CHAR_WIDTH * len(label) + 5 <= bar.right - bar.left), "")

@@ -9,7 +9,7 @@ from votesync_cli.evidence.votelog.text import format_round_duration
 from votesync_cli.views.report import tables
 from votesync_cli.views.report.highlights import MAX_DRAWN, Highlight
 from votesync_cli.views.report.model import RunReport
-from votesync_cli.views.report.plots import Plot
+from votesync_cli.views.report.plots import Plot, list_overview_subjects
 from votesync_cli.views.timeline.page import policy_digest
 from votesync_cli.views.timeline.svg import STYLE
 
@@ -32,7 +32,7 @@ def render_html(model: RunReport, template: str, style: str, plots: Mapping[str,
         facts=tables.list_facts(model),
         tables=_build_tables(model),
         plots=plots,
-        rate_source=model.curves.rate_source,
+        overview_subjects=list_overview_subjects(model),
         interval=format_round_duration(model.curves.grid.width),
         plotted_interval=format_round_duration(model.plotted[0].grid.width),
         order_sentences=tables.order_sentences(model),

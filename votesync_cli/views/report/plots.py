@@ -28,7 +28,7 @@ from votesync_cli.views.report.chart import (
     time_scale,
 )
 from votesync_cli.views.report.model import RunReport
-from votesync_cli.views.report.overview import make_overview_chart, name_css_class
+from votesync_cli.views.report.overview import fit_node_names, make_overview_chart, name_css_class
 from votesync_cli.views.report.tables import format_time
 from votesync_cli.views.stats import Distribution, TimeGrid
 
@@ -74,7 +74,7 @@ def draw_report_plots(model: RunReport) -> dict[str, Plot]:
     shown_nodes = ""
     if len(votes.nodes) > MAX_ROWS:
         shown_nodes = f" (nodes 0 to {votes.nodes[MAX_ROWS - 1].node})"
-    if votes.nodes and (votes.leaderships or model.fault_spans):
+    if votes.nodes and (votes.leaderships or not all(span.is_delay for span in model.fault_spans)):
         subject = "Leaders and faults" if model.has_votes else "Faults"
         plots["lanes"] = draw_plot(f"{subject}{shown_nodes}", _describe_leaders_and_faults(model), partial(_draw_lanes, model))
     if model.wait_histogram:
@@ -89,6 +89,18 @@ def draw_report_plots(model: RunReport) -> dict[str, Plot]:
             title += f" (the {MAX_ROWS} that waited longest)"
         plots["clients"] = draw_plot(title, _describe_client_waits(client_waits), partial(_draw_clients, model))
     return plots
+
+
+def list_overview_subjects(model: RunReport) -> str:
+    """Return what the plot of the whole run shows."""
+    subjects = {
+        "faults": not all(span.is_delay for span in model.fault_spans),
+        "the delays of each node's writes": any(span.is_delay for span in model.fault_spans),
+        "added nodes": bool(model.additions),
+        "leaders": bool(model.votes.leaderships),
+        f"messages per second ({model.curves.rate_source})": bool(model.curves.rate),
+    }
+    return ", ".join(subject for subject, is_shown in subjects.items() if is_shown)
 
 
 def _list_client_waits(model: RunReport) -> list[tuple[str, Distribution]]:
@@ -206,9 +218,9 @@ def _draw_run(model: RunReport, width: int) -> Chart:
     # Rates are scaled by 1000, so that a slow run gets ticks below 1. The axis ends 8 % above the peak.
     y = linear_scale(peak * 1080 or 1000, 5, 1000)
     chart = make_overview_chart(model, width, _time_scale(model, width), y, TIME_LABEL)
-    for part in model.plotted:
+    for part in model.plotted if model.curves.rate else ():
         grid = part.grid
-        rates = part.rate or [0.0] * grid.parts
+        rates = part.rate
         chart.draw_steps("rate", [grid.start_of(index) for index in range(grid.parts + 1)], [rate * 1000 for rate in rates])
         _add_tooltips(chart, grid, (f"{rate:,.4g} per second" for rate in rates))
     return chart
@@ -246,7 +258,8 @@ def make_row_chart(names: Sequence[str], width: int, x: Scale, x_label: str, lef
 
 def _draw_lanes(model: RunReport, width: int) -> Chart:
     lanes = {node.node: index for index, node in enumerate(model.votes.nodes[:MAX_ROWS])}
-    chart = make_row_chart(list(map(model.names.name, lanes)), width, _time_scale(model, width), TIME_LABEL)
+    names, margin = fit_node_names(model, list(lanes), width)
+    chart = make_row_chart(names, width, _time_scale(model, width), TIME_LABEL, max(margin, LEFT_MARGIN))
     for span in _select_visible(model, model.fault_spans):
         for node in span.nodes:
             if node in lanes:

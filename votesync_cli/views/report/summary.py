@@ -262,8 +262,10 @@ def _describe_consequence(cause: Incident, leader: LeadershipPeriod, origin: int
 
 def _count_events(facts: RunFacts) -> str:
     removals = [incident for incident in facts.incidents if incident.span.kind == "removed"]
+    delays = sum(incident.span.is_delay for incident in facts.incidents)
     counts = {
-        "fault": sum(not incident.span.is_same_fault for incident in facts.incidents) - len(removals),
+        "fault": sum(not incident.span.is_same_fault for incident in facts.incidents) - len(removals) - delays,
+        "delay": delays,
         "removal": sum(len(incident.downtimes) for incident in removals),
         "election": len(facts.stats.leaderships),
     }
@@ -281,13 +283,13 @@ def _describe_start(incident: Incident, origin: int, down_until: float = -inf) -
     down = tuple(sorted(each.node for each in incident.downtimes if each.end >= down_until)) or span.nodes
     starts = sorted(each.start for each in incident.downtimes if each.node in down)
     period = _describe_period(starts[0], starts[-1], origin) if starts[-1] > span.start + COMMAND_DELAY_US else f"at {when}"
-    if downtime.verb == "down":
-        return f"{format_nodes(down)} went down {period if downtime.is_dated else f'at some time after {when}'}"
     nodes = span.title.removesuffix(f" {downtime.verb}")
     if nodes == format_nodes(span.nodes) or down != span.nodes:
         nodes = format_nodes(down)
     else:  # the name of a service must not be capitalized at the start of a sentence
         nodes = f"{'service' if len(span.nodes) == 1 else 'services'} {nodes}"
+    if downtime.verb == "down":
+        return f"{nodes} went down {period if downtime.is_dated else f'at some time after {when}'}"
     return f"{nodes} {'was' if len(down) == 1 else 'were'} {downtime.verb} {period}"
 
 
@@ -306,7 +308,8 @@ def _describe_end(incident: Incident, origin: int) -> str:
 
 def _name_fault(incident: Incident, article: str) -> str:
     """Return the title of a fault as the subject of a sentence. That of a partition is a noun already."""
-    return f"{article} {incident.span.title}" if incident.span.sides else f'the fault "{incident.span.title}"'
+    span = incident.span
+    return f"{article} {span.title}" if span.sides else f'the {"delay" if span.is_delay else "fault"} "{span.title}"'
 
 
 def _describe_verdict(verdict: Report | None, clients: ClientSummary | None) -> Iterator[str]:
