@@ -8,7 +8,7 @@ import { notice } from "./control/notice.js";
 import { player } from "./control/player.js";
 import { presenter } from "./control/presenter.js";
 import { server } from "./control/server.js";
-import { listenToServer, verdictReceived } from "./control/stream.js";
+import { listenToServer, ownLinesReceived, verdictReceived } from "./control/stream.js";
 import { welcome } from "./control/welcome.js";
 import { animationOf } from "./model/animation.js";
 import { data, decodeEmbeddedRun, decodeInvitation } from "./model/data.js";
@@ -147,6 +147,7 @@ async function connect(live) {
   presenter.follow(!server.isPresenter);
   player.changed.listen(() => presenter.announce());
   verdictReceived.listen(showVerdict);
+  ownLinesReceived.listen((lines) => filePanel.showOwnLines(lines));
   listenToServer(live.cursor);
   setInterval(() => player.requestFrame(), 1000); // a paused page falls further behind, and says so
 }

@@ -18,6 +18,12 @@ import { welcome } from "./welcome.js";
  */
 export const verdictReceived = new Signal();
 
+/**
+ * Emitted with the last lines of a file in the user's own format, each with its number, whenever they change.
+ * @type {Signal<[number, string][]>}
+ */
+export const ownLinesReceived = new Signal();
+
 /** @param {object} content */
 function updateRun(content) {
   run.update(decodeUpdate(content));
@@ -44,6 +50,7 @@ export function listenToServer(cursor) {
     between: updateRun,
     violations: (violations) => updateRun({ violations }),
     proof: (content) => verdictReceived.emit(decodeVerdict(content)),
+    ownLines: (lines) => ownLinesReceived.emit(lines),
     messages: (all) => messages.update(all),
     lesson: (step) => lesson.setStep(step),
     view: (view) => presenter.setView(view),

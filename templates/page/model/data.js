@@ -471,6 +471,8 @@ function decodeLive(live) {
 export const data = {
   title: String(embedded.title),
   path: String(embedded.path ?? ""),
+  /** @type {[number, string][]} */
+  ownLines: embedded.ownLines ?? [], // the end of a recorded file in the user's own format
   /** @type {string[]} */
   notes: embedded.notes,
   /** @type {Record<number, string | undefined>} */

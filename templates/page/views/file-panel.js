@@ -7,7 +7,7 @@ import { data } from "../model/data.js";
 import { listWrittenLines } from "../model/exchanges.js";
 import { indexAfter } from "../model/numbers.js";
 import { run } from "../model/run.js";
-import { joinWords } from "../model/words.js";
+import { countText, joinWords } from "../model/words.js";
 import { explainRound, isClientNumber } from "./detail.js";
 import { $, createButton, createElement, moveFocusByKey, setText } from "./dom.js";
 
@@ -93,6 +93,19 @@ function createCustomRows(written) {
   return rows;
 }
 
+/**
+ * Return the rows of a file in the user's own format. A binary file has a description with the number 0.
+ * @param {[number, string][]} lines
+ */
+function createOwnRows(lines) {
+  const [first] = lines[0];
+  const rows = lines.map(([number, text]) =>
+    number ? createElement("div", [createElement("i", String(number)), createElement("samp", text)]) : createElement("p", text),
+  );
+  if (first > 1) rows.unshift(createElement("p", `⋯ ${countText(first - 1, "earlier line")}`));
+  return rows;
+}
+
 export const filePanel = {
   element: $("entries"),
   height: 0,
@@ -101,18 +114,37 @@ export const filePanel = {
   drawnScenes: run.scenes,
   drawnLines: "",
   wasViolation: false,
+  hasOwnLines: false,
+  path: data.path || $("path").textContent,
   automaticTop: 0, // where the page itself has scrolled to
 
   setUp() {
-    if (data.path) setText($("path"), data.path);
-    if (!data.live && !run.rounds.some((round) => round.lines.length)) {
+    this.showOwnLines(data.ownLines);
+    if (!data.live && !this.hasOwnLines && !run.rounds.some((round) => round.lines.length)) {
       setText($("path"), data.isCustom ? "No entry is in the file" : "The file is not in this page");
     }
     new ResizeObserver(() => {
       this.height = this.element.clientHeight;
+      if (this.hasOwnLines) this.element.scrollTop = this.element.scrollHeight;
       player.requestFrame();
     }).observe(this.element);
     this.element.addEventListener("keydown", (event) => this.onKeyDown(event));
+  },
+
+  /**
+   * Show a file in the user's own format. Nothing dates its lines, so they do not follow the moment that is shown.
+   * @param {[number, string][]} lines
+   */
+  showOwnLines(lines) {
+    const { element } = this;
+    const follows = element.scrollHeight - element.clientHeight - element.scrollTop < 2;
+    this.hasOwnLines = lines.length > 0;
+    const when = data.live ? ", as it is now" : ", after its last write";
+    setText($("path"), `${this.path}${this.hasOwnLines ? when : ""}`);
+    element.replaceChildren(...(this.hasOwnLines ? createOwnRows(lines) : []));
+    if (follows) element.scrollTop = element.scrollHeight;
+    this.drawnKey = "";
+    this.drawnLines = "";
   },
 
   /**
@@ -133,6 +165,7 @@ export const filePanel = {
    * @param {Marks} marks
    */
   draw({ scene, animation, ms }, { message }) {
+    if (this.hasOwnLines) return;
     const writtenTurns = animation.countWrittenTurns(ms);
     const isPlayed = ms < animation.length || !player.roundFilter;
     const lastIndex = scene.kind === "round" ? run.rounds.indexOf(scene) : indexAfter(run.rounds, scene.start) - 1;

@@ -116,6 +116,32 @@ def test_a_students_page_shows_the_rounds_and_the_last_writer_and_nothing_that_n
         expect(page.locator(selector)).to_be_hidden()
 
 
+def test_a_file_in_another_format_is_shown_as_text(open_page, recorded, tmp_path):
+    (tmp_path / "output.txt").write_bytes(b"visit\n" * 200 + MARKUP.encode())
+    votesync(tmp_path, "timeline", "--run", ".", "--html", "run.html")
+    page = open_page(recorded)
+    expect(page.locator("#entries p")).to_have_text("⋯ one earlier line")
+    expect(page.locator("#entries samp").last).to_have_text(MARKUP)
+    expect(page.locator("#entries samp").last).to_be_in_viewport()
+
+
+def test_a_live_page_drops_the_messages_of_a_file_that_was_overwritten(open_page, tmp_path):
+    node = {"image": "student", "volumes": ["./shared_data:/shared"]}
+    (tmp_path / "compose.yml").write_text(json.dumps({"services": {"sync1": node, "sync2": node}}))
+    options = GlobalOptions(file=tmp_path / "compose.yml")
+    watcher = ClusterWatcher(options, MemoryEngine(), read_project(options), EventHub())
+    for seconds, file in enumerate([native_block(1, "0", 90, "old") * 2, native_block(1, "0", 95, "new"), b"", b"", b""]):
+        rounds = list(parse_file_rounds(io.BytesIO(file)))
+        watcher.feed.exchanges.add_file_rounds(rounds, int(time.time() + seconds) * 10**6, starts_over=bool(file))
+    watcher.feed.record_processes({0: "running", 1: "running"}, now_mono(), time.time(), 0.0)
+    watcher.feed.take_update(5.0)
+    (tmp_path / "live.html").write_text(render_live_page(MemoryEngine(), watcher, EventHub()), "utf-8")
+    page = open_page("about:blank")
+    page.add_init_script(NO_SERVER)
+    page.goto((tmp_path / "live.html").as_uri())
+    expect(page.locator("#entries span")).to_have_text(["new"])
+
+
 @pytest.mark.long
 def test_a_live_page_shows_the_messages_of_an_example_and_what_a_cut_holds(open_page, tmp_path):
     command = f"'{sys.executable}' '{ROOT / 'examples/nodes/ricart_agrawala.py'}'"

@@ -97,8 +97,14 @@ class RunEvidence:
     @property
     def has_declared_file(self) -> bool:
         """Whether the user has declared the file. It may then have any format, and the nodes need no clients."""
-        source = self.project or self.run
-        return bool(source and source.declared_file)
+        return bool(self.declared_name)
+
+    @property
+    def declared_name(self) -> str:
+        """The path of the declared file in its project, or "" without one. A run's copy has another name."""
+        if self.project is not None:
+            return self.project.declared_name
+        return self.run.declared_file if self.run else ""
 
     @property
     def is_original(self) -> bool:

@@ -32,6 +32,7 @@ from votesync_cli.evidence.reading.following import (
     read_file_stamp,
     start_of_last_rounds,
 )
+from votesync_cli.evidence.reading.own_lines import OwnLine, OwnLineReader
 from votesync_cli.evidence.reading.voting import cluster_logs_votes, logs_votes
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.votelog.clocks import measure_zero
@@ -62,6 +63,7 @@ class ClusterWatcher(threading.Thread):
         self._hub = hub
         self._observe_at = 0.0
         self._problem = ""
+        self._own_lines: list[OwnLine] = []  # as published
         self._logs_votes = cluster_logs_votes(engine, project)
         self._start_over()
 
@@ -77,6 +79,7 @@ class ClusterWatcher(threading.Thread):
         self.log_filter = LogFilter()
         self._reader = LogReader()
         self._file_reader = SharedFileReader(self.project.output)
+        self._own_line_reader = OwnLineReader(self.project.output)
         self._actions_stamp = (0, 0)
         self._end = 0  # as published
         self.last_published_round = 0
@@ -129,8 +132,16 @@ class ClusterWatcher(threading.Thread):
         if self.feed.exchanges is not None:
             rounds = self._file_reader.read_new_rounds()
             self.feed.exchanges.add_file_rounds(rounds, time.time_ns() // 1000, starts_over=self._file_reader.has_started_over)
+            self._publish_own_lines()
         # `now` is from before the logs were read, so that a slow step does not end the wait for lines that it has not read.
         self._publish(self.feed.take_update(now))
+
+    def _publish_own_lines(self) -> None:
+        with suppress_and_log(OSError):  # the check of the file reports it
+            lines = self._own_line_reader.read_lines()
+            if lines != self._own_lines:
+                self._own_lines = lines
+                self._hub.publish("ownLines", lines)
 
     def _take_lines(self, follower: ClusterFollower) -> Iterator[bytes]:
         """Yield the needed lines among those that were read. Not every engine applies the filter itself."""

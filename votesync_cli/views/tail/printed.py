@@ -24,6 +24,7 @@ from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.following import ClusterFollower
 from votesync_cli.evidence.reading.growing_file import FileFollower
 from votesync_cli.evidence.reading.line_order import LineOrder
+from votesync_cli.evidence.reading.own_lines import OwnLine
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.votelog.blocks import list_misplaced_blocks
 from votesync_cli.evidence.votelog.events import ClusterEvent, LogReader
@@ -37,6 +38,7 @@ from votesync_cli.views import terminal
 from votesync_cli.views.tail.file_rounds import LATE_SECONDS, RoundReader, WrittenRound
 from votesync_cli.views.tail.follow import take_batches
 from votesync_cli.views.tail.options import DisplayOptions
+from votesync_cli.views.tail.own_file import add_own_lines, describe_own_line
 from votesync_cli.views.tail.repeats import Item, count_repeats
 from votesync_cli.views.tail.round_table import MIN_WIDTH, MessageTable, describe_in_words, describe_single_message
 
@@ -119,11 +121,12 @@ def print_output(
     take_news: TakeRunNews,
     has_caught_up: HasCaughtUp = lambda: True,
     *,
-    is_declared: bool,
+    declared_name: str,
 ) -> None:
     """Print the selected lines of the nodes, whose ids `nodes` has by service, the rounds of their file, and the news."""
     selection = display.selection
     as_json = display.global_options.json
+    is_declared = bool(declared_name)
     hides_lines = selection.events == {ROUND}
     if not hides_lines:
         print_progress("These nodes print no vote-log events (docs/reference/vote-log.md). This is what they print:")
@@ -156,10 +159,14 @@ def print_output(
     shown = _skip_to_last((list(select(batch)) for batch in items), last, has_caught_up, follow=display.follow)
     if is_on_terminal:
         shown = count_repeats(shown, time.monotonic)
-    _print_items(_add_news(shown, sources, follow=display.follow), display)
+    shows_own_lines = (hides_lines or is_on_terminal) and not (as_json or selection.nodes)
+    with_file = add_own_lines(shown, file, display, has_caught_up) if shows_own_lines else shown
+    _print_items(_add_news(with_file, sources, follow=display.follow), display, PurePath(declared_name or file).name)
 
 
-def _add_news(batches: Iterable[list[Item]], sources: Sequence[NewsSource], *, follow: bool) -> Iterator[Item | str]:
+def _add_news(
+    batches: Iterable[Sequence[Item | OwnLine]], sources: Sequence[NewsSource], *, follow: bool
+) -> Iterator[Item | OwnLine | str]:
     for batch in batches:
         yield from batch
         if follow:
@@ -181,7 +188,7 @@ def _add_rounds(
     yield reader.take_rounds(math.inf)
 
 
-def _print_items(items: Iterable[Item | str], display: DisplayOptions) -> None:
+def _print_items(items: Iterable[Item | OwnLine | str], display: DisplayOptions, file_name: str) -> None:
     options = display.global_options
     console = terminal.create_console(sys.stdout, color=options.color, plain=options.plain)
     table = MessageTable(console, VoterHistory(), lambda _: ())
@@ -191,7 +198,10 @@ def _print_items(items: Iterable[Item | str], display: DisplayOptions) -> None:
                 terminal.print_lines(console, table.close())
                 print_progress(item)
                 continue
-            if options.json:
+            if isinstance(item, OwnLine):
+                text = describe_own_line(item, file_name)
+                lines = [*table.close(), text if options.plain else terminal.colorize(console, f"── {text}", "bold")]
+            elif options.json:
                 row = pick_attributes(item, "service", "line") if isinstance(item, LogLine) else item.to_json()
                 text = json.dumps(row, ensure_ascii=False)
                 lines = [json.dumps(row) if console.is_terminal and not text.isprintable() else text]

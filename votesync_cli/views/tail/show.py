@@ -272,7 +272,7 @@ def _show_printed_lines(engine: Engine, project: ComposeProject, display: Displa
             display,
             RunNews(engine, project, shows_lines=display.selection.events != {ROUND}).take_texts,
             has_caught_up,
-            is_declared=bool(project.declared_file),
+            declared_name=project.declared_name,
         )
         if display.follow and not display.global_options.json:
             _explain_end()
@@ -300,7 +300,7 @@ def _show_recorded_lines(run_evidence: RunEvidence, nodes: Mapping[str, int], di
             run_evidence.file,
             display,
             lambda *_: [*notes, *map(str, describe_run(run_evidence, ()))],
-            is_declared=run_evidence.has_declared_file,
+            declared_name=run_evidence.declared_name,
         )
     return 0
 

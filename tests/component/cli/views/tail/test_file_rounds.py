@@ -18,7 +18,10 @@ from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.evidence.reading.growing_file import FileFollower
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.votelog.stream import Selection
+from votesync_cli.global_options import GlobalOptions
 from votesync_cli.views.tail.file_rounds import RoundReader
+from votesync_cli.views.tail.options import DisplayOptions
+from votesync_cli.views.tail.own_file import add_own_lines
 from votesync_cli.views.tail.printed import _skip_to_last, merge_batches
 
 START = 1_700_000_000  # all other times are seconds after it
@@ -181,6 +184,30 @@ def test_each_message_of_a_lock_gets_a_line_after_its_section(run, has_separator
         *("ENTER", "LEAVE", f'── {prefixes[0]}node 1 wrote "hi" (client 1, time 901, in section 310µs)'),
         *("ENTER", "LEAVE", f'── {prefixes[1]}node 0 wrote "hi" (client 0, time 102, in section 310µs)'),
     ]
+
+
+def test_the_last_lines_of_a_file_in_another_format_follow_what_the_nodes_printed(run):
+    run.append("output.txt", "one\ntwo\nthree \x1b[31m")
+    run.print(0, 1, "inside")
+    shown = re.sub(r"\x1b\[[01]m", "", run.tail_on_terminal("-n", "2"))
+    assert re.findall("inside|──.*", shown) == ["inside", "── output.txt:2: two", r"── output.txt:3: three \x1b[31m"]
+
+
+def test_a_program_gets_no_rows_for_a_file_in_another_format(run):
+    run.append("output.txt", "one\n")
+    run.print(0, 1, "inside")
+    assert run.list_rounds() == []
+
+
+def test_a_followed_file_in_another_format_shows_each_new_or_changed_line_once(run):
+    def write_versions():
+        for text in "9", "10", "10", "10\nend\n":
+            run.file.write_text(text)
+            yield []
+
+    display = DisplayOptions(GlobalOptions(), Selection(), 20, follow=True, dense=None)
+    batches = add_own_lines(write_versions(), run.file, display, lambda: True)
+    assert [line for batch in batches for line in batch] == [(1, "9"), (1, "10"), (2, "end")]
 
 
 def test_a_program_still_gets_a_file_without_separators_as_one_round(run):
