@@ -140,7 +140,7 @@ SCENARIOS = {
     "equal-times": Scenario(
         "calm",
         "All messages have the same time, and the links are slow, so that all nodes want to write at once. "
-        "Then one client gets ahead of the others.",
+        "Then one client sends a few messages before the others begin.",
         (
             Phase((f"delay all {LINK_DELAY_MS}ms",), messages=4, behavior="ties", faults_first=True, stalls=True),
             Phase(messages=5, behavior="uneven", stalls=True),
@@ -225,13 +225,13 @@ SCENARIOS = {
     ),
     "resets": Scenario(
         "cruel",
-        "Connections between the nodes are reset, and what was in flight is lost. So is one in five datagrams.",
+        "Connections between the nodes are reset, and what was in flight is lost. One in five datagrams is lost too.",
         (Phase(("drop all 20% transport",), messages=20, faults_first=True), RECOVERY_PHASE),
         needs_links=True,
     ),
     "overtaking": Scenario(
         "cruel",
-        "Connections between the nodes overtake each other, and so do datagrams.",
+        "What a node sends over one connection arrives after what it sends later over another. Datagrams are reordered too.",
         (Phase(("reorder all 50% transport",), messages=20, faults_first=True), RECOVERY_PHASE),
         needs_links=True,
     ),
@@ -254,7 +254,7 @@ SCENARIOS = {
     ),
     "old-entries": Scenario(
         "cruel",
-        "Two leaders each get a message while they are cut off, and then take turns with the same followers.",
+        "Two leaders each get a message while they are cut off, and then lead the same followers one after the other.",
         (Phase(), *_steer_and_recover("replace_old_entries")),
     ),
     "election-restart": Scenario(

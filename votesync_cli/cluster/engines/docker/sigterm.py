@@ -34,6 +34,7 @@ def watch_node_js(api: Any, inspected: Mapping[str, Any]) -> threading.Thread | 
     """If process 1 is Node.js, start a thread that kills it once it has ignored a stop. Raises: what the SDK raises.
 
     Node's own handler only removes itself. That of `process.once` is removed too, but after the signal is read from a pipe.
+    So a process that reads anything meanwhile gets its whole grace period, as does any if the host's `ps` is before procps 4.
     """
     container = inspected["Id"]
     first = _read_node_js(api, container) if _has_default_stop(inspected) else None

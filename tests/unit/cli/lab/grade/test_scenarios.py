@@ -27,7 +27,7 @@ def describe_needs(scenario):
 def describe_promises(scenario):
     more = [promise for promise in scenario.promises if promise not in USUAL]
     fewer = [promise for promise in USUAL if promise not in scenario.promises]
-    return ", ".join(more) + (f"; not {', '.join(fewer)}" if fewer else "")
+    return ", ".join(more) + (f". It tests none of {', '.join(fewer)}" if fewer else "")
 
 
 def format_tables():
