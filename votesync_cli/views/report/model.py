@@ -11,6 +11,7 @@ from dataclasses import dataclass, field, fields, is_dataclass, replace
 from typing import Any, NamedTuple
 
 from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
+from votesync_cli.evidence.reading.own_lines import OwnLine
 from votesync_cli.evidence.votelog.downtimes import Addition, find_additions, list_members
 from votesync_cli.evidence.votelog.events import Event, Leader, Start
 from votesync_cli.evidence.votelog.incidents import FaultSpan, Incident, find_incidents
@@ -114,6 +115,17 @@ class RunReport:
     notes: tuple[str, ...]
     has_votes: bool = True  # False for custom nodes that log none; whatever is about votes does not apply to them
     names: NodeNames = NUMBERED
+    own_lines: Sequence[OwnLine] = ()  # the end of a file in the user's own format
+
+    @property
+    def has_only_delays(self) -> bool:
+        """Whether the slow test has held writes, and there was no other fault."""
+        return bool(self.fault_spans) and all(span.is_delay for span in self.fault_spans)
+
+    @property
+    def can_time_messages(self) -> bool:
+        """Whether the sections on speed and fairness apply. Nothing dates a line of the user's own format."""
+        return not self.own_lines or self.clients is not None
 
     @property
     def shown_verdict(self) -> Report | None:
@@ -153,7 +165,7 @@ class RunReport:
     def to_json(self) -> Iterator[dict[str, Any]]:
         """Yield the report as one JSON object, without the diagrams."""
         values = _to_json_value(replace(self, verdict=None))
-        del values["moments"], values["verdict"], values["names"], values["plotted"]
+        del values["moments"], values["verdict"], values["names"], values["plotted"], values["own_lines"]
         values["moments"] = [
             _to_json_value(highlight) | {"svg": "", "drawn": bool(highlight.svg)} for highlight in self.highlights
         ]

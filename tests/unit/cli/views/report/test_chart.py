@@ -9,7 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.run_builders import sample_run
-from votesync_cli.evidence.votelog.incidents import FaultSpan
+from votesync_cli.cluster.project.node_names import NodeNames
+from votesync_cli.evidence.votelog.incidents import FaultSpan, list_incidents
+from votesync_cli.evidence.votelog.recording import ChaosFault
 from votesync_cli.evidence.votelog.vote_stats import LeadershipPeriod
 from votesync_cli.views.report.chart import DOT, Chart, duration_scale, linear_scale, row_scale
 from votesync_cli.views.report.plots import draw_report_plots
@@ -97,3 +99,17 @@ def test_a_plot_without_times_of_messages_does_not_deny_the_messages(tmp_path):
     model.fault_spans = [FaultSpan(0, 1, "cut", (0,), (), "cut 0 -> 1", "healed")]
     model.curves.rate = []
     assert draw_report_plots(model)["rate"].alt.startswith("No vote log or history shows when a message was written.")
+
+
+def test_delays_have_a_lane_for_each_service_and_an_unknown_rate_has_no_axis(tmp_path):
+    model = sample_run().report(tmp_path)
+    model.names = NodeNames({node: f"peer{node + 1}" for node in range(5)})
+    start = model.curves.grid.start
+    delays = [ChaosFault("slow", start + step, start + step + 1, (step % 2,)) for step in range(6)]
+    model.fault_spans = [incident.span for incident in list_incidents([], [], delays, model.names)]
+    model.votes = replace(model.votes, leaderships=[])
+    model.curves.rate = []
+    drawn = draw_report_plots(model)["rate"].wide
+    assert re.findall('text-anchor="end">([^<]*)', drawn) == ["peer1", "peer2", "peer3", "peer4", "peer5"]
+    bars = re.findall(r'hold a write of (\w+),[^<]*</title><rect class="fault" x="[\d.]+" y="(\d+)', drawn)
+    assert bars == [("peer1", "2")] * 3 + [("peer2", "22")] * 3
