@@ -50,7 +50,7 @@ COMMAND_VARIABLES = {
     ),
     "NO_COLOR": ("", "any value turns colors off, and so does `TERM=dumb`"),
     "FORCE_COLOR": ("`0`", "1 keeps colors in a pipe, unless they are turned off"),
-    "COLUMNS": ("no wrapping", "the width in a pipe or a file. `--json` and, in a pipe, `--plain` are never wrapped"),
+    "COLUMNS": ("no wrapping", "the width in a pipe or a file. JSON is never wrapped, and neither is `--plain` in a pipe"),
     "TTY_INTERACTIVE": ("", "0 makes `up` and `down` print only their summary, and removes the status line of `tail`"),
     "COMPOSE_PROJECT_NAME, COMPOSE_PROFILES": ("", "as for Compose"),
     "COMPOSE_FILE, COMPOSE_PATH_SEPARATOR, COMPOSE_ENV_FILES, COMPOSE_DISABLE_ENV_FILE": ("", "as for Compose"),
@@ -63,7 +63,11 @@ NODE_VARIABLES = {
     "PEERS": ("required", "the peer addresses of [the first members](limits.md#members)"),
     "FRESH_PEERS": ("", "the first members of a new cluster, if they differ from `PEERS`"),
     "ADDRESSES": ("", "the members' current addresses, if they differ from those in the log"),
-    "LOCAL_ENGINE_DIR": ("", "set by the local engine: the node dials only the ports that are recorded there"),
+    "LOCAL_ENGINE_DIR": (
+        "",
+        "set by the local engine: the directory in which it records the nodes' ports. A node connects only to these ports,"
+        " so that it never reaches another project",
+    ),
     "CLUSTER": ("`votesync`", "the cluster's name"),
     "CLUSTER_ID": ("", "its [identity](../internals/project-states.md#identity)"),
     "GENERATION": ("`0`", "how often it was [recovered](../guides/recovery.md)"),
@@ -81,7 +85,8 @@ NODE_VARIABLES = {
     "OPEN_READS": ("`0`", "without a token, serve reads even if `BIND` is no loopback address"),
     "LOG_BYTES": (
         f"`{LOG_BYTES}`",
-        "the [size of a vote log](storage.md#sizes-of-logs-and-histories) that Docker does not keep",
+        "the [maximum size of the vote log](storage.md#sizes-of-logs-and-histories) on the local engine, on a swarm,"
+        " and with `--logs text`",
     ),
 }
 CLIENT_VARIABLES = {
@@ -93,11 +98,11 @@ CLIENT_VARIABLES = {
     "MESSAGES": ("`50`", "as `--messages`"),
     "IN_FLIGHT": ("`1`", "as `--in-flight`"),
     "RATE": ("`0`", "messages a second; 0 is no limit"),
-    "WATCH_RATE": ("", "without `RATE`, the rate until `votesync wait`"),
+    "WATCH_RATE": ("", "if `RATE` is not set: messages a second until you run `votesync wait`, which lifts the limit"),
     "TIMEOUT": ("`0`", "seconds until it gives up; 0 is never"),
     "ANSWER_TIMEOUT": ("`3`", "seconds until it leaves a node that does not answer"),
     "CLIENTS": ("`1`", "how many clients begin a batch together"),
-    "SHARED_DIR": ("`/shared`", "its history is in `history` there"),
+    "SHARED_DIR": ("`/shared`", "the client writes its history into the subdirectory `history` of this directory"),
     "LOGS": ("`json`", "as `--logs`"),
     "NODE_PROTOCOL": ("`json`", "as `--node-protocol`"),
     "TLS_CA, CLIENT_TOKEN_FILE": ("no TLS", "as for a node"),
@@ -143,6 +148,9 @@ In lower case, these are also keywords of [`Cluster`](../guides/pytest.md). `ELE
 Above 16 members, the defaults of the election and turn timeouts are multiplied by (members - 8) / 8, and that of the heartbeat
 by the same factor, up to 3. With 64 nodes, an election begins after 2.8 to 5.6 s. With shorter timeouts, two cores cannot
 answer all requests for votes before the next ones arrive. If you change one of these settings, none is multiplied.
+
+A round is sorted by time, so the writers may have to alternate many times, which is slow. If a round would have more than
+`WRITER_TURNS` turns per writer, the leader makes a separate round for each writer instead. With 0, it always does.
 
 {tunables}
 

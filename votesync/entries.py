@@ -30,8 +30,8 @@ class Entry(NamedTuple):
 
     Attributes:
         text: The text of the message.
-        session: The name of its writer. It is empty for a free-form message of the text protocol.
-        time: When the message was sent, by its sender's clock. A free-form message has the Unix time 0.
+        session: The name of its writer. It is empty if the line in the file names none, as the assignment's clients may do.
+        time: When the message was sent, by its sender's clock. It is the Unix time 0 if the line names no session.
         node: The id of the node through which the message was sent.
         offset: The position of the message's first byte in the file. It is None only if an acknowledgement was lost, and
             the nodes had deleted that round from their journals before the message was sent again.

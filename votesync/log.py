@@ -428,9 +428,9 @@ class AsyncLog:
             An iterator over the entries. The first three errors below are raised while iterating.
 
         Raises:
-            LogReplaced: The log does not continue what was read before.
+            LogReplaced: The log no longer has what was read before, as after a restore or `up --fresh`.
             Timeout: No node has served the read in time. A reader that follows keeps trying instead.
-            ReadUnavailable: Neither the nodes nor the file may be read.
+            ReadUnavailable: The file is not on this machine, and the nodes do not send it.
             TypeError, ValueError: `after` is neither an offset nor an entry that has an offset.
         """
         return AsyncReader(self.locator, self._followers, after=after, follow=follow, timeout=self.timeout)
@@ -662,9 +662,9 @@ class Log:
             An iterator over the entries. The first three errors below are raised while iterating.
 
         Raises:
-            LogReplaced: The log does not continue what was read before.
+            LogReplaced: The log no longer has what was read before, as after a restore or `up --fresh`.
             Timeout: No node has served the read in time. A reader that follows keeps trying instead.
-            ReadUnavailable: Neither the nodes nor the file may be read.
+            ReadUnavailable: The file is not on this machine, and the nodes do not send it.
             TypeError, ValueError: `after` is neither an offset nor an entry that has an offset.
         """
         return read_entries(self._settings.locator, self._followers, after=after, follow=follow, timeout=self._timeout)

@@ -96,11 +96,11 @@ class Tunables:
     ack_timeout_ms: float = _tunable(5000.0, 10, 3_600_000)  # how long a message may wait before its client gets an error
     rounds_in_flight: int = _tunable(4, 1, 64)  # how many rounds the leader may have under way at once
     round_messages: int = _tunable(4096, 1, 65_536)  # the maximum number of messages in a round
-    writer_turns: int = _tunable(2, 0, 65_536)  # a round with more turns per writer is split by writer; 0 always splits
+    writer_turns: int = _tunable(2, 0, 65_536)  # the most turns per writer before a round is split
     queue_messages: int = _tunable(8192, 16, 1_000_000)  # with this many waiting, the node stops reading from clients
     segment_bytes: int = _tunable(16 * 1024 * 1024, 65_536, 1 << 30)  # the size of a journal file
     checkpoint_bytes: int = _tunable(16 * 1024 * 1024, 1024, 64 * 1024 * 1024)  # growth of the file between checkpoints
-    demo_rounds: bool = _tunable(False)  # the demo clients' messages wait up to 200 ms for each other
+    demo_rounds: bool = _tunable(False)  # the leader waits up to 200 ms so that the demo clients share a round
 
 
 def scale_timeouts(tunables: Tunables, members: int) -> Tunables:

@@ -50,7 +50,7 @@ def _declare_message_fault(name: str, verb: str, example: str) -> FaultKind:
     return FaultKind(
         name,
         f"{verb} a share of the messages. Default: 10% on every link.\n\n"
-        "With the word transport, nodes of your own get only what can happen to TCP or UDP, and no single line is touched.",
+        "For nodes of your own, add the word transport to leave the lines within a TCP connection intact, as real networks do.",
         (example,),
         Amount("%", 0, 100, "a percentage between 0 and 100, such as 10%", chaos_choices=(2, 10, 30, 60), default=10.0),
         hits_messages=True,
@@ -61,12 +61,12 @@ _DECLARATIONS = (
     FaultKind(
         "partition",  # the nodes get it as several cuts
         "Split the cluster into groups that cannot reach each other. Nodes that are not named form one more group.\n\n"
-        "A new partition replaces the previous one, and any cut of all links of a node. Cuts of single links stay.",
+        "A new partition ends the previous one. It also ends a cut that isolates a whole node, but not cuts of single links.",
         ("0,1/2", "0,1/2,3,4 --for 10s", "leader"),
     ),
     FaultKind(
         "cut",
-        "Drop everything that is sent over a link. A repeated cut lasts until the later of the two ends.",
+        "Drop everything that is sent over a link. If you cut a link twice, it stays cut until both cuts have expired.",
         ("0:1", "leader --for 5s"),
     ),
     FaultKind(

@@ -32,7 +32,8 @@ KindsOption = Annotated[
     typer.Option(
         "--kinds",
         metavar="A,B,…",
-        help=f"Inject only these: {', '.join(CHAOS_KINDS)}; or {SLOW_KIND} alone.",
+        help=f"Inject only these faults: {', '.join(CHAOS_KINDS)}. The kind client kills and restarts a client. "
+        f"The kind {SLOW_KIND}, which cannot be combined, slows down your own nodes' writes: see docs/guides/chaos.md.",
         autocompletion=completions.from_choices(*CHAOS_KINDS, SLOW_KIND),
     ),
 ]
@@ -66,7 +67,7 @@ def chaos(
 
     Examples:
       votesync chaos --for 30s --seed 7    the same faults every time
-      votesync chaos --kinds slow --fresh  tests your nodes for two writers
+      votesync chaos --kinds slow --fresh  do two of your nodes write at once?
     """
     fault_kinds = _parse_kinds(kinds)
     if seed is None:

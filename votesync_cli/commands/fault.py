@@ -101,7 +101,7 @@ def list_faults(global_options: GlobalOptions) -> CommandResult:
 
 @fault.register()
 def heal(global_options: GlobalOptions, kinds: KindsArgument = None) -> FaultDone:
-    """Heal all faults, or only some kinds of them. A partition consists of cuts, so cut and partition heal both.
+    """Heal all faults, or only some kinds of them. `heal cut` and `heal partition` each heal both cuts and partitions.
 
     Examples:
       votesync fault heal

@@ -70,8 +70,10 @@ def tail(
     """Show votes as they happen: each round with its votes, messages and writers, and elections and faults in between.
 
     With many nodes or many rounds, each round gets one dense line instead. Above 200 rounds per second, only a sample is
-    shown; --json always prints all of them. Ctrl-C stops the view, not the cluster. Of nodes of your own that log no votes, it
-    shows the lines that they print and, on a terminal, the rounds of their file; --event round shows only those.
+    shown; --json always prints all of them. Ctrl-C stops the view, not the cluster.
+
+    If your own nodes log no votes, it shows the lines that they print. On a terminal, it also shows each round that they write
+    to the file. With --event round, it shows only these rounds.
 
     Examples:
       votesync tail                     the last 20 rounds, then new ones

@@ -74,8 +74,9 @@ def verify(
       votesync verify --strict        for CI: missing evidence is not a pass
 
     The exit code is 1 for a violation, and 3 if the project's file is empty or missing. It is 4 if the file cannot be read, or
-    if there is neither a file nor a project. Otherwise it is 0, even if the run hangs or other nodes wrote the file.
-    For nodes of your own, it answers five questions; with --json, those are the fields `answers` and `outcome`.
+    if there is neither a file nor a project. Otherwise it is 0, even if the nodes hang or earlier nodes wrote the file.
+    So for nodes of your own, read the outcome too: `verify` says whether the nodes kept running, wrote every message, wrote one
+    at a time, kept the order, and used the right format. With --json, these are the fields `answers` and `outcome`.
 
     Some rules need evidence from your programs (docs/guides/assignment.md). For one-writer, each node prints and flushes
     `ENTER <Unix time>` before it writes, and `LEAVE <Unix time>` afterwards, both with microseconds. For no-loss, no-duplicate,

@@ -182,7 +182,7 @@ class Cluster:
         Raises:
             UsageError: A setting has an invalid value.
             CommandFailed: A service could not be started.
-            CheckFailed: Too many journals in the directory are incomplete for the nodes to repair them.
+            CheckFailed: So many journals in the directory are incomplete that the nodes cannot repair them.
             TimedOut: The cluster did not become ready in time.
         """
         return self._start_cluster()

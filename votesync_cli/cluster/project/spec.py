@@ -90,7 +90,8 @@ class ClusterSpec(Tunables):
     rate: float | None = _option(
         None,
         "--rate R",
-        "Messages per second and client, 0: no limit; default: 1 until `votesync wait`, or 0 with --messages or --in-flight",
+        "Messages per second and client, or 0 for no limit. The default limit ends when you run `votesync wait`, "
+        "and does not apply if you give --messages or --in-flight; default: 1",
     )
     in_flight: int = _option(1, "--in-flight N", "Unacknowledged messages per client", client_variable="IN_FLIGHT")
     base_image: str = _option(

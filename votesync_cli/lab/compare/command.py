@@ -59,7 +59,7 @@ def compare(
     scenario: ScenarioOption = None,
     html: HtmlOption = None,
 ) -> Comparison:
-    """Compare your own nodes with votesync's: what an entry costs, how long clients wait, and what each node survives.
+    """Compare your own nodes with votesync's: their network traffic, how long clients wait, and which faults they survive.
 
     Every node gets the same load, and plays the same scenarios of `votesync grade`, on clusters of local processes
     (containers on Windows, or with --engine docker). With five programs, it takes about four minutes.

@@ -89,8 +89,8 @@ def grade(
 ) -> CardOutput:
     """Grade a node: check the contract, play increasingly hard scenarios, and show which promises it keeps or breaks.
 
-    Each run is a new cluster of local processes (containers on Windows, or with --engine docker). The smallest run that
-    breaks a promise is recorded: see `votesync runs`. The exit code is 1 if a promise or the contract is broken.
+    Each run is a new cluster of local processes (containers on Windows, or with --engine docker). For each broken promise,
+    the simplest run that breaks it is recorded: see `votesync runs`. The exit code is 1 if a promise or the contract is broken.
     After Ctrl-C or SIGTERM, the finished runs are reported.
 
     Examples:
