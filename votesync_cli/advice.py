@@ -31,6 +31,7 @@ class ProjectFlags:
     not have yet. An `up` that has failed advises another attempt with the options that have had no lasting effect:
     `retry_before_start` if no service has run, and otherwise `retry_after_start`. `repeated` is the one that applies.
     If another command is starting the services, `in_place_of_up` has its words, and the advice is to repeat that command.
+    `is_up` says that the running command is `up` itself, so that advice may name one of its options alone.
     """
 
     project: str | None = None
@@ -41,6 +42,7 @@ class ProjectFlags:
     retry_after_start: tuple[str, ...] = ()
     repeated: tuple[str, ...] = ()
     in_place_of_up: str = ""
+    is_up: bool = False
 
 
 _of_this_thread: ContextVar[ProjectFlags] = ContextVar("project_flags")
@@ -92,6 +94,11 @@ def format_retry(words: str = "up", *, has_started: bool = False) -> str:
     """Return a command in backticks for the hint of an error, which may be one that ends `up`."""
     flags = get_retry_flags(has_started=has_started)
     return format_command(flags.in_place_of_up if words == "up" and flags.in_place_of_up else words, flags)
+
+
+def format_up_option(option: str) -> str:
+    """Return an option of `up` for a hint. Other commands that start a cluster lack it, so they name `up` too."""
+    return option if get_project_flags().is_up else f"`up {option}`"
 
 
 def advise_fresh_start(directory: Path) -> str:

@@ -130,10 +130,10 @@ def advise_on_taken_port(port: int) -> str:
     """Return the hint for a port that cannot be published, because another program listens on it."""
     own = "or in `ports` if you wrote that"
     if sys.platform == "darwin" and port in _AIRPLAY_PORTS:
-        return f"On a Mac, that is usually AirPlay Receiver. Publish another port, such as --publish 5100, {own}."
+        return f"On a Mac, that is usually AirPlay Receiver. Publish another port, such as `up --publish 5100`, {own}."
     commands = {"darwin": f"lsof -nP -iTCP:{port} -sTCP:LISTEN", "win32": f"netstat -ano | findstr :{port}"}
     command = commands.get(sys.platform, f"ss -ltnp 'sport = :{port}'")
-    return f"Stop the program that uses it (`{command}` shows it), or publish another port (--publish PORT, {own})."
+    return f"Stop the program that uses it (`{command}` shows it), or publish another port (`up --publish PORT`, {own})."
 
 
 @contextlib.contextmanager

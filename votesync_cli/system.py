@@ -8,6 +8,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import os
+import re
 import signal
 import sys
 from collections.abc import Iterator
@@ -45,6 +46,50 @@ def sync_path(path: os.PathLike[str]) -> None:
         log_suppressed_error()
     finally:
         os.close(handle)
+
+
+def is_open_for_writing(path: os.PathLike[str]) -> bool:
+    """Return whether a process, also one in a container, is known to have a file open for writing.
+
+    Only Linux tells, and only to root or the file's owner: it refuses a read lease then. Raises: OSError.
+    """
+    if sys.platform != "linux":
+        return False
+    import fcntl
+
+    with open(path, "rb") as file:
+        return _take_lease(file.fileno(), fcntl.F_RDLCK) == errno.EAGAIN and not _is_on_network(file.fileno())
+
+
+def delay_other_opens(handle: int) -> None:
+    """Let every `open` of a file wait until this handle is closed, if the system allows that and no other handle exists."""
+    if sys.platform == "linux":
+        import fcntl
+
+        _take_lease(handle, fcntl.F_WRLCK)
+
+
+def _take_lease(handle: int, kind: int) -> int | None:
+    """Take a lease until the handle is closed, or return the number of the error. See "Leases" in fcntl(2)."""
+    assert sys.platform == "linux"
+    import fcntl
+
+    try:
+        fcntl.fcntl(handle, fcntl.F_SETSIG, signal.SIGURG)  # which is ignored; the usual SIGIO would end this process
+        fcntl.fcntl(handle, fcntl.F_SETLEASE, kind)
+    except OSError as error:
+        log_suppressed_error()
+        return error.errno
+    return None
+
+
+def _is_on_network(handle: int) -> bool:
+    """Return whether a file is on NFS or SMB, which also refuse a lease if their server has not granted one."""
+    assert sys.platform == "linux"
+    device = os.fstat(handle).st_dev
+    pattern = rf"^\d+ \d+ {os.major(device)}:{os.minor(device)} .* - (nfs|cifs|smb)"
+    with open("/proc/self/mountinfo", encoding="utf-8", errors="replace") as mounts:
+        return re.search(pattern, mounts.read(), re.MULTILINE) is not None
 
 
 # --- users and processes ---
@@ -95,14 +140,17 @@ def limit_file_size(pid: int, size: int) -> None:
 
 
 @contextlib.contextmanager
-def treat_termination_as_interrupt() -> Iterator[None]:
+def treat_termination_as_interrupt(*, ends_process: bool = False) -> Iterator[None]:
     """Let SIGTERM and SIGHUP raise KeyboardInterrupt, unless they are ignored, as under `nohup`.
 
     They do so only once: `timeout` sends its signal twice, and the second one must not interrupt the cleanup.
+    With `ends_process`, the signal still ends the process, once the block has ended.
     """
     signals = [number for number in STOP_SIGNALS if signal.getsignal(number) == signal.SIG_DFL]
+    received = []
 
-    def interrupt(*_: object) -> None:
+    def interrupt(first: int, _: object) -> None:
+        received.append(first)
         for number in signals:
             signal.signal(number, lambda *_: None)  # child processes would inherit SIG_IGN
         raise KeyboardInterrupt
@@ -114,6 +162,8 @@ def treat_termination_as_interrupt() -> Iterator[None]:
     finally:
         for number in signals:
             signal.signal(number, signal.SIG_DFL)
+        if ends_process and received:
+            signal.raise_signal(received[0])
 
 
 def lower_priority(increment: int) -> None:

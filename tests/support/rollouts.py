@@ -7,6 +7,7 @@ from votesync_cli.cluster.deploy.monitor import StartMonitor
 from votesync_cli.cluster.deploy.plan import plan
 from votesync_cli.cluster.deploy.rollout import Rollout
 from votesync_cli.operations.up.backend import UpOptions
+from votesync_cli.operations.up.old_cluster import OldCluster
 from votesync_cli.operations.up.planned_backend import PlannedBackend
 from votesync_cli.operations.up.run import UpRun
 
@@ -20,7 +21,7 @@ def up(engine, project, *, limit=LIMIT, wait=True, rollback=True, is_upgrade=Fal
     backend = PlannedBackend(StartMonitor(engine, project, time.monotonic() + limit, wait=wait), before, project)
     backend.steps = plan(project, before)
     backend.is_upgrade = is_upgrade
-    with UpRun(backend, UpOptions(wait=wait, rollback=rollback)).undo_on_failure():
+    with UpRun(backend, UpOptions(wait=wait, rollback=rollback), OldCluster()).undo_on_failure():
         backend.prepare_engine()
         backend.start_nodes()
         if wait:

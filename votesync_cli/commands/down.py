@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from pathlib import Path
 from typing import Annotated
 
@@ -48,6 +49,9 @@ def down(
         print_note(describe_other_services(left))
     keeps_data = volumes and not project.services and any(project.paths.data.glob("*/*"))
     keeps_data = keeps_data and not result.has_discarded_remote_journals  # what is left of these is only a copy
+    has_file = os.path.lexists(project.file)
+    if not (has_file or result.services or result.other_containers or keeps_data):
+        print_note(f"There is no {project.file}. To remove a cluster, change to its directory, or name its file with --file.")
     run = result.run
     if volumes:
         removal.clear_member_count(project)

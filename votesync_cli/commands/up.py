@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from dataclasses import replace
 from typing import Annotated
 
@@ -16,9 +17,10 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import draft_compose_file
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.operations.up.data_check import choose_intent
-from votesync_cli.operations.up.steps import plan_start, predict_fresh_start, start_cluster
+from votesync_cli.operations.up.steps import plan_start, start_cluster
 from votesync_cli.progress import print_note, print_progress
 from votesync_cli.result import CommandResult, Said
+from votesync_cli.system import treat_termination_as_interrupt
 from votesync_cli.views.start_summary import describe_plan, summarize_start
 from votesync_cli.views.steps import show_steps
 
@@ -68,7 +70,10 @@ def up(
         if dry_run:
             return _show_plan(global_options, cluster, force=force, fresh=fresh, wait=wait)
         warn_of_project_above(global_options)
-        with show_steps(global_options, is_brief=fresh):
+        termination = (
+            treat_termination_as_interrupt(ends_process=True) if fresh else nullcontext()
+        )  # the old data has to return
+        with termination, show_steps(global_options, is_brief=fresh):
             started = start_cluster(
                 global_options, cluster, force=force, timeout=timeout, wait=wait, rollback=rollback, fresh=fresh
             )
@@ -81,6 +86,7 @@ def _add_options(flags: ProjectFlags, cluster: ClusterOptions, *, force: bool, f
     switches = tuple(name for name, is_given in (("--force", force), ("--fresh", fresh)) if is_given)
     return replace(
         flags,
+        is_up=True,
         up_options=tuple(settings[name] for name in _NODE_OPTIONS if name in settings),  # the file may not name the node
         retry_before_start=switches,  # one of the settings may be the mistake
         retry_after_start=(*settings.values(), *switches) if rollback else (),
@@ -102,8 +108,6 @@ def _show_plan(
         engine.check_start(project)
         for notice in draft.notices:
             print_progress(notice)
-        if fresh:
-            return describe_plan(project.name, engine.name, predict_fresh_start(engine, global_options, draft))
-        if diagnosis.prevents(choose_intent(engine, fresh=fresh, wait=wait)):
+        if not fresh and diagnosis.prevents(choose_intent(engine, fresh=False, wait=wait)):
             print_note(f"`up` would refuse. {diagnosis}")
-        return describe_plan(project.name, engine.name, plan_start(engine, global_options, draft))
+        return describe_plan(project.name, engine.name, plan_start(engine, global_options, draft, fresh=fresh))

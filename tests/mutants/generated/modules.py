@@ -36,6 +36,7 @@ MODULES = {
     "what is deleted or moved": (
         "cluster/deploy/plan",
         "cluster/engines/docker/images/removal",
+        "cluster/project/emptying",
         "cluster/project/journals",
         "cluster/project/moves",
         "cluster/project/other_mounts",
@@ -53,6 +54,8 @@ MODULES = {
         "operations/up/data_check",
         "operations/up/file_rollback",
         "operations/up/journal_move",
+        "operations/up/old_cluster",
+        "operations/up/starting_over",
     ),
     "whether a majority remains": (
         "cluster/deploy/membership",

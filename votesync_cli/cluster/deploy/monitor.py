@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 
 from node_runtime.errors import RECOVER_HINT
-from votesync_cli.advice import add_project_flags, format_command, format_retry
+from votesync_cli.advice import add_project_flags, format_command, format_retry, format_up_option
 from votesync_cli.cluster.deploy.exits import check_services, explain_timeout
 from votesync_cli.cluster.deploy.fault_hints import prepend_fault_hint
 from votesync_cli.cluster.deploy.plan import Operation, order_start
@@ -95,7 +95,7 @@ class StartMonitor:
     def check_deadline(self, step: Operation) -> None:
         """Raise TimedOut if it is too late to begin a step."""
         if time.monotonic() > self.deadline:
-            raise TimedOut(f"Timed out before {step.activity} {step.service}.", "Allow more time with --timeout.")
+            raise TimedOut(f"Timed out before {step.activity} {step.service}.", _advise_more_time())
 
     def wait_until_ready(self, without: Collection[str] = ()) -> Sequence[NodeStatus]:
         """Wait until the cluster is ready `without` some nodes, and return the last status of the others.
@@ -215,7 +215,7 @@ class StartMonitor:
 
     def _advise_on_timeout(self, nodes: Sequence[NodeStatus], unmet: UnmetCondition) -> str:
         retry = format_retry("up --no-wait", has_started=True)
-        hint = f"Allow more time with --timeout, or run {retry} and see {format_command('status')}."
+        hint = f"Allow more time with {format_up_option('--timeout')}, or run {retry} and see {format_command('status')}."
         if not self.project.node_kind.is_built_in:
             return f"{hint} {format_command('tail --no-follow')} then shows what the nodes print."
         silent = self.project.service(unmet.nodes[0].service)
@@ -239,12 +239,16 @@ class StartMonitor:
         check_services(self.engine, self.project, with_clients=role == "client", observed=observed)
 
 
+def _advise_more_time() -> str:
+    return f"Allow more time with {format_up_option('--timeout')}."
+
+
 def _explain_unmet(running: Sequence[str], unhealthy: Sequence[str]) -> TimedOut:
     if running:
-        return TimedOut(f"Timed out waiting for {', '.join(running)} to finish.", "Allow more time with --timeout.")
+        return TimedOut(f"Timed out waiting for {', '.join(running)} to finish.", _advise_more_time())
     return TimedOut(
         f"A service depends on {', '.join(unhealthy)}, whose health check has not passed.",
-        "Correct the `healthcheck`, or allow more time with --timeout.",
+        f"Correct the `healthcheck`, or allow more time with {format_up_option('--timeout')}.",
     )
 
 

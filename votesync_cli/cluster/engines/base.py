@@ -20,7 +20,7 @@ from votesync_cli.cluster.engines.open_ports import OpenPorts, PortWait
 from votesync_cli.cluster.project.journal_place import SwarmFacts
 from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.services import BUILT_IN, ComposeProject, Mount, NodeKind, Port, Role, Service
-from votesync_cli.errors import CommandFailed, TimedOut
+from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 from votesync_cli.progress import print_note
 
 # Docker's states, and `absent` for a service of the compose file that the engine does not have.
@@ -449,6 +449,10 @@ class Processes(Protocol):
 
         The context has a `socket.socket` for its input and its output.
         """
+
+
+class PortInUse(EnvironmentFault):
+    """A port that the compose file publishes is in use."""
 
 
 def no_such_service_error(project: ComposeProject, name: str) -> CommandFailed:

@@ -2,7 +2,8 @@
 
 It accepts only what votesync has created in `.votesync`, and what the compose file declares as the cluster's: the shared file,
 the histories, the marker files, and the nodes' data directories. What another service mounts in one of these
-directories stays where it is. What is moved aside stays on its disk. A file that the user has declared is copied and emptied.
+directories stays where it is. What is moved aside stays on its disk. A file that the user has declared is copied and emptied,
+and so are the files in which a database keeps a part of its content.
 """
 
 from __future__ import annotations
@@ -10,7 +11,6 @@ from __future__ import annotations
 import contextlib
 import itertools
 import os
-import shutil
 import stat
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -22,6 +22,7 @@ from votesync_cli import system
 from votesync_cli.advice import quote_word
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.compose.hand_written import list_common_data_dirs
+from votesync_cli.cluster.project.emptying import copy_and_empty, refill_file
 from votesync_cli.cluster.project.moves import can_move, is_kept_name, is_on_same_mount, list_entries, move_path
 from votesync_cli.cluster.project.other_mounts import list_other_mounts
 from votesync_cli.cluster.project.project_files import (
@@ -30,7 +31,6 @@ from votesync_cli.cluster.project.project_files import (
     invoking_user,
     make_directory,
     relative_to_cwd,
-    replace_atomically,
     translate_os_errors,
     write_file,
 )
@@ -43,6 +43,7 @@ from votesync_cli.progress import is_showing_steps, print_note, print_progress
 
 Move = tuple[Path, Path]  # a source and its target
 _NODE_FILE_STEMS = {"state", "promised", "journal", "lock", "faults", "votes", "admin"}  # in a data directory
+_COMPANION_SUFFIXES = ("-wal", "-shm", "-journal", ".wal")  # SQLite and DuckDB add these to the name of a database
 
 
 def choose_target(project: ComposeProject, source: Path, usual: Path, folder: str) -> Path:
@@ -72,17 +73,28 @@ def choose_target(project: ComposeProject, source: Path, usual: Path, folder: st
     raise EnvironmentFault(f"Cannot move {_display_path(source, project)} aside on its disk.", hint)
 
 
+def _list_declared_files(project: ComposeProject) -> list[Path]:
+    """Return the declared file, and the companions that it has if it is a database. They need not exist."""
+    file = project.declared_file
+    return [file, *(file.with_name(file.name + suffix) for suffix in _COMPANION_SUFFIXES)] if file else []
+
+
 def _is_emptied_in_place(project: ComposeProject, path: Path) -> bool:
-    """Return whether a path is the declared file, which may be mounted on its own, and can be emptied without harm.
+    """Return whether a path is a declared file, which may be mounted on its own, and can be emptied without harm.
 
     One that a container has created as root, or that has another name too, is moved, and a new file takes its place.
     """
-    return path == project.declared_file and os.access(path, os.R_OK | os.W_OK) and path.stat().st_nlink == 1
+    return path in _list_declared_files(project) and _is_own_file(path)
+
+
+def _is_own_file(path: Path) -> bool:
+    """Return whether this user can read and write a file, and the file has no other name."""
+    return not path.is_symlink() and os.access(path, os.R_OK | os.W_OK) and path.stat().st_nlink == 1
 
 
 def _advise_on_move(project: ComposeProject, source: Path) -> str:
     """Return how to make a path movable, and with it the rest of the cluster's data."""
-    if source == project.declared_file:
+    if source in _list_declared_files(project):
         return f"It may belong to root. Run `{format_chown(None, [source])}`, and try again."
     directories = list_root_owned_dirs(project)
     if any(is_inside(source, directory) for directory in directories):
@@ -161,8 +173,12 @@ def move_data(project: ComposeProject, source: Path, target: Path) -> None:
 
 def describe_move(project: ComposeProject, source: Path, target: Path) -> str:
     """Return what is moved and where to, as the object of a sentence."""
-    part = "the content of " if target.parent == source or source == project.declared_file else ""
-    return f"{part}{_display_path(source, project)} to {_display_path(target, project)}"
+    return f"{_describe_source(project, source, target)} to {_display_path(target, project)}"
+
+
+def _describe_source(project: ComposeProject, source: Path, target: Path) -> str:
+    part = "the content of " if target.parent == source or source in _list_declared_files(project) else ""
+    return part + _display_path(source, project)
 
 
 def _report_move(project: ComposeProject, source: Path, target: Path) -> None:
@@ -191,7 +207,7 @@ def _delete_path(path: Path) -> None:
 
 
 def _require_cluster_path(project: ComposeProject, path: Path) -> None:
-    roots = [project.state_dir]
+    roots = [project.state_dir, *_list_declared_files(project)]
     if project.nodes:
         roots += [*journals.find_outputs(project), project.shared_dir / HISTORY_DIR, journals.find_markers_dir(project)]
         roots += [service.data_dir for service in project.services if service.data_dir is not None]
@@ -308,11 +324,10 @@ def _map_protected_paths(project: ComposeProject) -> dict[Path, list[Path]]:
 def _list_moves(project: ComposeProject, stamp: str) -> Iterator[Move]:
     """Yield all that a cluster may have written, each with its target in a project that is on one disk."""
     old = project.paths.locate_old_data(stamp)
-    for output in journals.find_outputs(project):
-        if project.declared_file:
-            yield from [(output, old / output.name)] if file_size(output) else ()
+    yield from ((file, old / file.name) for file in _list_declared_files(project) if file_size(file))
+    for output in () if project.declared_file else journals.find_outputs(project):
         # Hand-written nodes may need the empty file of their project.
-        elif file_size(output) or not project.node_kind.is_hand_written or _needs_new_empty_file(project, output):
+        if file_size(output) or not project.node_kind.is_hand_written or _needs_new_empty_file(project, output):
             yield output, output.with_name(f"output-{stamp}.txt")
     history = project.shared_dir / HISTORY_DIR
     old_history = project.shared_dir / f"{HISTORY_DIR}-{stamp}"
@@ -366,14 +381,18 @@ def _has_content(path: Path) -> bool:
 def start_fresh(project: ComposeProject, moves: list[Move]) -> None:
     """Make the moves of `plan_fresh_start`, and say what went where, and what nodes of the user's may still find.
 
-    Raises: EnvironmentFault if one of them fails. The earlier ones are undone then.
+    Raises: CommandFailed if the declared file is being written; EnvironmentFault. The earlier moves are undone then.
     """
     common_dirs = list_common_data_dirs(project).values()
     with translate_os_errors(project.directory), contextlib.ExitStack() as undo:
+        undo.callback(_move_all_back, project, moves)
+        copies = {source: target for source, target in moves if _is_emptied_in_place(project, source)}
+        copy_and_empty(copies)
         for source, target in moves:
+            if source in copies:
+                continue
             status = source.stat()
-            (_copy_and_empty if _is_emptied_in_place(project, source) else move_data)(project, source, target)
-            undo.callback(_move_back, project, source, target)
+            move_data(project, source, target)
             is_needed = project.declared_file or (not status.st_size and project.node_kind.is_hand_written)
             if source == project.output and is_needed and not source.exists():
                 create_empty_file(source, status.st_mode & 0o666 if project.declared_file else 0)
@@ -390,12 +409,17 @@ def start_fresh(project: ComposeProject, moves: list[Move]) -> None:
         print_note(f"Not moved, so your nodes still find what is there: {', '.join(kept)}.")
 
 
-def _copy_and_empty(project: ComposeProject, source: Path, target: Path) -> None:
-    """Empty a file in place, once its copy is on the disk. Raises: EnvironmentFault, OSError."""
-    with replace_atomically(target) as draft:
-        draft.touch(0o600)
-        shutil.copyfile(source, draft)
-    os.truncate(source, 0)
+def list_moved(moves: Sequence[Move]) -> list[Move]:
+    """Return those moves of `plan_fresh_start` that have been made and not undone. No target existed before."""
+    return [(source, target) for source, target in moves if os.path.lexists(target)]
+
+
+def describe_moved(project: ComposeProject, moves: Sequence[Move]) -> list[str]:
+    """Return sentences that say where these moves have left the old data."""
+    return [
+        f"Not moved back: {_describe_source(project, source, target)} is in {_display_path(target, project)}."
+        for source, target in _summarize_moves(project, moves)
+    ]
 
 
 def _summarize_moves(project: ComposeProject, moves: Sequence[Move]) -> list[Move]:
@@ -420,18 +444,33 @@ def undo_fresh_start(project: ComposeProject, moves: list[Move]) -> bool:
         return False
     for path in own_paths:
         delete_data(project, path)
-    for source, target in moves:
-        _move_back(project, source, target)
+    _move_all_back(project, moves)
+    if list_moved(moves):
+        return False
     if moves:
         print_progress("Moved the old data back, since the new nodes have written nothing. To try again, repeat --fresh.")
     return True
 
 
+def _move_all_back(project: ComposeProject, moves: Sequence[Move]) -> None:
+    for source, target in list_moved(moves):
+        _move_back(project, source, target)
+    for directory in {target.parent for _, target in moves if is_kept_name(target.parent.name)}:
+        with suppress_and_log(OSError):  # it is not empty, or was not created
+            directory.rmdir()
+
+
 def _move_back(project: ComposeProject, source: Path, target: Path) -> None:
-    if _is_emptied_in_place(project, source) and os.access(target, os.R_OK):
+    """Undo one move, unless a program has written a file in its place."""
+    is_copy = source in _list_declared_files(project) and _is_own_file(target)
+    if is_copy and not source.exists():  # a database deletes an empty companion
         with translate_os_errors(source):
-            shutil.copyfile(target, source)
-        delete_data(project, target)
+            create_empty_file(source, project.output.stat().st_mode & 0o666 if project.output.exists() else 0)
+    if is_copy and _is_emptied_in_place(project, source):
+        with translate_os_errors(source):
+            refill_file(source, target)
+        return
+    if file_size(source):
         return
     if target.parent != source and source.exists():  # an empty directory or file
         delete_data(project, source)
@@ -449,7 +488,11 @@ def _list_kept_places(project: ComposeProject, reported: Sequence[Path]) -> list
     if nodes and is_mounted and not _has_source(project, directory):
         earlier = ("output-", f"{HISTORY_DIR}-", ".")
         paths += [path for path in sorted(directory.glob("*")) if not path.name.startswith(earlier)]
-    paths = [path for path in paths if path not in (*reported, project.output) and not _has_source(project, path)]
+    paths = [
+        path
+        for path in paths
+        if path not in (*reported, project.output, *_list_declared_files(project)) and not _has_source(project, path)
+    ]
     names = [_display_path(path, project) for path in paths if not is_kept_name(path.name) and _has_content(path)]
     return list(dict.fromkeys([*names, *(volume for node in nodes for volume in node.other_volumes)]))
 

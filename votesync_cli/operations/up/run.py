@@ -3,32 +3,41 @@
 from __future__ import annotations
 
 import contextlib
+import time
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 
-from votesync_cli.advice import format_command
+from votesync_cli.advice import format_command, get_project_flags
 from votesync_cli.cluster.deploy.compose_choice import choose_compose
 from votesync_cli.cluster.deploy.exits import save_output
 from votesync_cli.cluster.deploy.monitor import StartMonitor
 from votesync_cli.cluster.deploy.plan import Operation, group_operations, plan_rollback
 from votesync_cli.cluster.engines import selection
-from votesync_cli.cluster.engines.base import NodeStatus, ServiceState
+from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import Interrupted, VotesyncError
-from votesync_cli.evidence.runs.file_copies import release_spare_copy
 from votesync_cli.operations.draft import ComposeDraft
 from votesync_cli.operations.file_watch import FileWatch
-from votesync_cli.operations.hard_links import separate_hard_links
-from votesync_cli.operations.saving import create_mounted_directories, save_draft
+from votesync_cli.operations.saving import save_draft
 from votesync_cli.operations.up.backend import Backend, UpOptions, record_failed_update
 from votesync_cli.operations.up.compose_backend import ComposeBackend
 from votesync_cli.operations.up.file_rollback import prepare_file_rollback
+from votesync_cli.operations.up.old_cluster import OldCluster
 from votesync_cli.operations.up.planned_backend import PlannedBackend
 from votesync_cli.progress import print_progress
 from votesync_cli.result import plural
+
+PATIENCE_SECONDS = 60.0
+
+
+def create_monitor(engine: Engine, project: ComposeProject, options: UpOptions) -> StartMonitor:
+    """Return what watches a start with these options. The timeout begins now."""
+    deadline = time.monotonic() + (PATIENCE_SECONDS if options.timeout is None else options.timeout)
+    patience = PATIENCE_SECONDS if options.timeout is None else None
+    return StartMonitor(engine, project, deadline, patience, wait=options.wait)
 
 
 def choose_backend(monitor: StartMonitor, before: Sequence[ServiceState], previous: ComposeProject) -> Backend:
@@ -38,53 +47,34 @@ def choose_backend(monitor: StartMonitor, before: Sequence[ServiceState], previo
 
 
 class UpRun:
-    """One run of `up`, whose methods `start_cluster` calls in their order here. They raise VotesyncError."""
+    """One run of `up`, whose methods are called in their order here. They raise VotesyncError."""
 
-    def __init__(self, backend: Backend, options: UpOptions) -> None:
-        self._backend = backend
+    def __init__(self, backend: Backend, options: UpOptions, old: OldCluster) -> None:
+        self.backend = backend
+        self._old = old
         self._options = options
         self._engine = backend.engine
         self._project = backend.project
         self.file_watch = FileWatch(backend.project, backend.before)
         self._restore_compose_files: Callable[..., None] | None = None  # once they are being written
-        self._moves: list[removal.Move] | None = None  # once `--fresh` has made them
+        self._has_failed_to_undo = False
 
-    def write_files(self, draft: ComposeDraft, moves: list[removal.Move]) -> None:
-        """Write the files that the services need, and make the `moves` of `check_data`."""
-        self._restore_compose_files = prepare_file_rollback(draft, self._backend.previous)
+    def write_files(self, draft: ComposeDraft) -> None:
+        """Write the files that the services need."""
+        self._restore_compose_files = prepare_file_rollback(draft, self.backend.previous)
         save_draft(draft)
-        if self._options.fresh:
-            self._start_fresh(moves)
-        else:
-            removal.discard_recovery_plan(self._project)
-            separate_hard_links(self._engine, self._project, self._backend.before)
-
-    def _start_fresh(self, moves: list[removal.Move]) -> None:
-        """Move the data aside.
-
-        The images are built and the ports are reserved first. So the data stays in place if a build fails or a port is taken.
-        """
-        if not self._engine.hosts:  # other hosts are prepared for the data that they have
-            with self.undo_on_failure():
-                self._backend.prepare_resources()
-        release_spare_copy(self._project)
-        removal.start_fresh(self._project, moves)
-        self._moves = moves
-        for line in self._engine.discard_remote_data(self._project):
-            print_progress(line)
-        create_mounted_directories(self._project, [source for source, target in moves if target.is_dir()])
 
     def plan_steps(self) -> None:
         """Find out what has to happen to each service."""
         with self.undo_on_failure():
-            if self._backend.plans_on_prepared_engine:
-                self._backend.prepare_engine()
+            if self.backend.plans_on_prepared_engine:
+                self.backend.prepare_engine()
             with record_failed_update(self._project):
-                self._backend.plan_steps()
+                self.backend.plan_steps()
 
     def start_services(self, old_compose: str | None) -> Sequence[NodeStatus] | None:
         """Start the nodes, and the clients once those are ready. Return the status of the nodes, if they were waited for."""
-        backend = self._backend
+        backend = self.backend
         watching = contextlib.ExitStack()
         with self.file_watch.record_starts(), backend.change_services(self._options, old_compose, self._undo_after(watching)):
             backend.prepare_engine()
@@ -105,7 +95,7 @@ class UpRun:
         created = [step.service for step in steps if step.kind == "create"]
         replaced = [step.service for step in steps if step.kind == "recreate"]
         started = [step.service for step in steps if step.kind == "start"]
-        with self._backend.monitor.pause_deadline():
+        with self.backend.monitor.pause_deadline():
             self.file_watch.prepare_start([*created, *replaced, *started], created=created, replaced=replaced)
 
     # --- after a failure ---
@@ -116,14 +106,14 @@ class UpRun:
         try:
             yield
         except VotesyncError:
-            if self._options.rollback and not self._backend.can_roll_back:
+            if self._options.rollback and not self.backend.can_roll_back:
                 print_progress(
                     f"Nothing is rolled back: the cluster has begun to change. To continue, run {format_command('up')}."
                 )
             self._undo()
             raise
         except KeyboardInterrupt:
-            if not self._backend.has_claimed_engine:  # there is nothing to say about the services
+            if not self.backend.has_claimed_engine:  # there is nothing to say about the services
                 self._undo()
                 raise
             raise self._handle_interruption() from None
@@ -137,11 +127,10 @@ class UpRun:
     def _handle_interruption(self) -> Interrupted:
         """Roll back after Ctrl-C, and return an error that says what runs now."""
         outcome = "what was already started keeps running"
-        if self._options.rollback and self._backend.can_roll_back:
-            outcome = "the changes were rolled back"
-            if _has_replaced(self._backend.list_done()):
-                outcome = "the services that were replaced cannot be brought back"
-        self._undo()
+        if self._options.rollback and self.backend.can_roll_back:
+            has_replaced = _has_replaced(self.backend.list_done())
+            self._undo()
+            outcome = "the services that were replaced cannot be brought back" if has_replaced else self._describe_rollback()
         running = {each.service for each in self._engine.observe(self._project) if each.state == "running"}
         stopped = [service.name for service in self._project.services if service.name not in running]
         state = f"All services are running except {', '.join(stopped)}." if stopped else "All services are running."
@@ -149,13 +138,20 @@ class UpRun:
             f"Interrupted: {outcome}. {state if running else 'No service is running.'}", "Run the command again."
         )
 
+    def _describe_rollback(self) -> str:
+        if self._has_failed_to_undo:
+            return "a part of the rollback has failed"
+        if self._old.has_data_aside:
+            return "the old data stays aside"
+        return "the old data is in its place" if self._old.is_removed else "the changes were rolled back"
+
     def _undo(self) -> None:
         """Undo this run, if that is wanted and still possible. Raises: Interrupted after a second Ctrl-C."""
-        if not (self._options.rollback and self._backend.can_roll_back):
+        if not (self._options.rollback and self.backend.can_roll_back):
             return
         try:
             self._roll_back()
-            if not self._backend.before:
+            if not self.backend.before:
                 selection.undo_engine_record(self._project)
                 if not self._engine.hosts:
                     removal.clear_member_count(self._project)
@@ -166,42 +162,42 @@ class UpRun:
 
     def _roll_back(self) -> None:
         """Undo the steps in reverse order, and then the files, if the services are as before. A new network is removed too."""
-        backend = self._backend
+        backend = self.backend
         done: list[Operation] = []
-        _try_undo(lambda: done.extend(backend.list_done()))
+        self._try_undo(lambda: done.extend(backend.list_done()))
         steps = plan_rollback(done, keeps_recreated=self._project.node_kind.is_hand_written)
         log = None
         if steps:
             removed = [step.service for step in steps if step.kind == "remove"]
             log = save_output(self._engine, self._project, removed, backend.read_job_output())
-            print_progress(f"Rolling back {plural(len(steps), 'service')} (--no-rollback keeps them)")
+            option = " (--no-rollback keeps them)" if get_project_flags().is_up else ""
+            print_progress(f"Rolling back {plural(len(steps), 'service')}{option}")
         for group in group_operations(steps):
-            change_in_parallel([partial(backend.execute_step, step) for step in group], _try_undo, self._engine.parallel_limit)
+            actions = [partial(backend.execute_step, step) for step in group]
+            change_in_parallel(actions, self._try_undo, self._engine.parallel_limit)
         if not _has_replaced(done):
-            _try_undo(self._restore_files)
+            self._try_undo(self._old.move_data_back)
+            self._try_undo(self._restore_files)
         backend.finish_rollback()  # stops the jobs, so that they can be removed
         if log is not None:
             with suppress_and_log(OSError):
                 log.touch()  # a file that is newer than the log was written by a later start
         if not backend.before:
-            _try_undo(partial(self._engine.teardown, self._project))
+            self._try_undo(partial(self._engine.teardown, self._project))
 
     def _restore_files(self) -> None:
-        """Undo `write_files`. The data that `--fresh` has moved stays aside if the nodes have written any, or are elsewhere."""
-        is_fresh_start = self._moves is not None and (
-            self._engine.hosts is not None or not removal.undo_fresh_start(self._project, self._moves)
-        )
+        """Undo `write_files`."""
         if self._restore_compose_files is not None:
-            self._restore_compose_files(is_fresh_start=is_fresh_start)
+            self._restore_compose_files(is_fresh_start=self._old.has_data_aside)
+
+    def _try_undo(self, action: Callable[[], object]) -> None:
+        """Run one action of a rollback. A failure is only printed, so that the remaining actions still run."""
+        try:
+            action()
+        except VotesyncError as error:
+            self._has_failed_to_undo = True
+            print_progress(f"Rollback: {error.message} {error.hint}")
 
 
 def _has_replaced(done: Sequence[Operation]) -> bool:
     return any(step.kind in {"recreate", "remove"} for step in done)
-
-
-def _try_undo(action: Callable[[], object]) -> None:
-    """Run one action of a rollback. A failure is only printed, so that the remaining actions still run."""
-    try:
-        action()
-    except VotesyncError as error:
-        print_progress(f"Rollback: {error.message} {error.hint}")

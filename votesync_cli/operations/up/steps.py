@@ -4,23 +4,20 @@ from __future__ import annotations
 
 import contextlib
 import tempfile
-import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from votesync_cli.cluster.deploy.compose_choice import look_for_compose_early
 from votesync_cli.cluster.deploy.edited_scripts import describe_edited_script
-from votesync_cli.cluster.deploy.monitor import StartMonitor
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.context import open_engine, read_project
 from votesync_cli.cluster.project.project_files import write_file
-from votesync_cli.cluster.project.removal import describe_move
+from votesync_cli.cluster.project.removal import discard_recovery_plan
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.cluster.project.state import Intent
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import UsageError, VotesyncError
 from votesync_cli.evidence.runs import store
@@ -30,15 +27,15 @@ from votesync_cli.operations.draft import (
     draft_compose_file,
 )
 from votesync_cli.operations.file_watch import FileWatch
-from votesync_cli.operations.remove import describe_recorded_run, remove_cluster, sort_for_removal
-from votesync_cli.operations.saving import create_mounted_directories
-from votesync_cli.operations.up.backend import Backend, StartWatcher, UpOptions, record_failed_update, record_update
+from votesync_cli.operations.hard_links import separate_hard_links
+from votesync_cli.operations.up.backend import Backend, StartWatcher, UpOptions, record_update
 from votesync_cli.operations.up.data_check import check_data, choose_intent
 from votesync_cli.operations.up.journal_move import move_journals
-from votesync_cli.operations.up.run import UpRun, choose_backend
-from votesync_cli.progress import print_note, print_progress, report_activity
-
-PATIENCE_SECONDS = 60.0
+from votesync_cli.operations.up.kept_settings import explain_kept_settings
+from votesync_cli.operations.up.old_cluster import OldCluster
+from votesync_cli.operations.up.run import UpRun, choose_backend, create_monitor
+from votesync_cli.operations.up.starting_over import predict_fresh_start, start_over
+from votesync_cli.progress import print_progress
 
 
 class StartResult(NamedTuple):
@@ -73,64 +70,64 @@ def start_cluster(
     rollback: bool = True,
     fresh: bool = False,
     watcher: StartWatcher = contextlib.nullcontext,
+    old: OldCluster | None = None,
 ) -> StartResult:
     """Write the compose file for these settings of `ClusterSpec`, and run it.
 
     Without a `timeout` in seconds, it gives up only when nothing has made progress for `PATIENCE_SECONDS`.
+    With `fresh`, the project starts over first. A caller that passes `old` can see in it where the old data is, at any time.
 
     Raises: VotesyncError.
     """
     up_options = UpOptions(options, timeout=timeout, wait=wait, rollback=rollback, fresh=fresh, watcher=watcher)
     draft = draft_compose_file(global_options, options, force=force, fresh=fresh)
     look_for_compose_early(draft.project)
+    old = old or OldCluster()
     with open_engine(global_options, draft.project) as engine, selection.project_lock(draft.project):
         try:
             engine.check_start(draft.project, needs_hashes=not fresh)
         except UsageError:
             record_update(draft.project, has_failed=True)
             raise
-        if not fresh and engine.restore_records(draft.project):
-            draft = draft_compose_file(global_options, options, force=force)
-        backend = _begin_start(engine, global_options, draft, up_options)
-        if not fresh:
-            backend.check_update(up_options)
-        else:
-            engine.check_discard(backend.previous, starts_over=True)
-        moves = check_data(engine, draft.project, backend.before, choose_intent(engine, fresh=fresh, wait=wait))
-        is_first = not backend.before and not store.project_runs(draft.project)
-        if fresh and backend.before:
-            _remove_old_cluster(backend)
-            backend = _begin_start(engine, global_options, draft, up_options)
-            moves = check_data(engine, draft.project, backend.before, Intent.DISCARD)  # the nodes wrote until they stopped
-        run = UpRun(backend, up_options)
-        run.write_files(draft, moves)
-        with move_journals(engine, draft.project):
-            run.plan_steps()
-            nodes = run.start_services(draft.old_text)
+        with explain_kept_settings(draft), _describe_remains_after_failure(old):
+            if fresh:
+                run = start_over(engine, draft, previous_project(global_options, draft.project), up_options, old)
+            else:
+                if engine.restore_records(draft.project):
+                    draft = draft_compose_file(global_options, options, force=force)
+                run = _prepare_to_continue(_create_backend(engine, global_options, draft, up_options), draft, up_options)
+            is_first = not (old.is_removed or run.backend.before or store.project_runs(draft.project))
+            with move_journals(engine, draft.project):
+                run.plan_steps()
+                nodes = run.start_services(draft.old_text)
         if engine.hosts:
             engine.hosts.record_start(draft.project, are_nodes_ready=wait)
         if engine.containers:
             engine.containers.remove_replaced_images(draft.project)
-        return _report_result(backend, nodes, run.file_watch, is_first=is_first)
+        return _report_result(run.backend, nodes, run.file_watch, is_first=is_first)
 
 
-def _remove_old_cluster(backend: Backend) -> None:
-    """Do what `down` does, once the images of the new cluster are there."""
-    with contextlib.ExitStack() as stack:
-        try:
-            with record_failed_update(backend.project):
-                create_mounted_directories(backend.project)  # the engine checks that it sees them
-                if backend.engine.containers:
-                    stack.enter_context(backend.engine.containers.prepare_next_cluster(backend.project))
-        except VotesyncError:
-            print_progress("Nothing was stopped or moved. The services and the file are still those of the old code.")
-            raise
-        run = remove_cluster(backend.engine, backend.previous).run
-    if run is not None:
-        recorded, *gaps = describe_recorded_run(run)
-        report_activity("", recorded)
-        for gap in gaps:
-            print_progress(gap)
+def _prepare_to_continue(backend: Backend, draft: ComposeDraft, options: UpOptions) -> UpRun:
+    """Make sure that a project can go on with its services and data, write its files, and return the run that starts it."""
+    engine = backend.engine
+    backend.check_update(options)
+    check_data(engine, draft.project, backend.before, choose_intent(engine, fresh=False, wait=options.wait))
+    run = UpRun(backend, options, OldCluster())
+    run.write_files(draft)
+    discard_recovery_plan(draft.project)
+    separate_hard_links(engine, draft.project, backend.before)
+    return run
+
+
+@contextlib.contextmanager
+def _describe_remains_after_failure(old: OldCluster) -> Iterator[None]:
+    """If the block fails in any way, say what its rollback has not brought back of the old cluster."""
+    try:
+        yield
+    except BaseException:
+        for line in old.describe_remains():
+            print_progress(line)
+        raise
 
 
 def _report_result(backend: Backend, nodes: Sequence[NodeStatus] | None, watch: FileWatch, *, is_first: bool) -> StartResult:
@@ -153,51 +150,29 @@ def _report_result(backend: Backend, nodes: Sequence[NodeStatus] | None, watch: 
     )
 
 
-def plan_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraft) -> Sequence[Operation]:
+def plan_start(
+    engine: Engine, global_options: GlobalOptions, draft: ComposeDraft, *, fresh: bool = False
+) -> Sequence[Operation]:
     """Return the steps that `start_cluster` would execute for a draft, without changing anything.
 
     Raises: VotesyncError.
     """
-    return _begin_start(engine, global_options, draft, UpOptions()).predict_steps()
+    backend = _create_backend(engine, global_options, draft, UpOptions())
+    return predict_fresh_start(backend) if fresh else backend.predict_steps()
 
 
-def predict_fresh_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraft) -> Sequence[Operation]:
-    """Return the steps of `up --fresh`, and print which data it would move, or why it would refuse.
-
-    Raises: VotesyncError.
-    """
-    backend = _begin_start(engine, global_options, draft, UpOptions())
-    try:
-        engine.check_discard(backend.previous, starts_over=True)
-        moves = check_data(engine, draft.project, backend.before, Intent.DISCARD)
-    except VotesyncError as error:
-        print_note(f"`up` would refuse. {error.message} {error.hint}")
-        return backend.predict_steps()
-    if backend.before and (dependencies := backend.list_dependencies()):
-        print_progress(f"Would stop and start {', '.join(dependencies)}, which the cluster depends on.")
-    for move in moves:
-        print_progress(f"Would move {describe_move(draft.project, *move)}.")
-    if engine.hosts:
-        print_progress("Would move the nodes' data aside on their hosts.")
-    removals = [Operation("remove", each.service, each.role, "--fresh") for each in sort_for_removal(backend.before)]
-    return [*removals, *choose_backend(backend.monitor, (), backend.previous).predict_steps()]
-
-
-def _begin_start(engine: Engine, global_options: GlobalOptions, draft: ComposeDraft, options: UpOptions) -> Backend:
+def _create_backend(engine: Engine, global_options: GlobalOptions, draft: ComposeDraft, options: UpOptions) -> Backend:
     """Observe the services of a draft, and return what starts them. The timeout begins now."""
-    project = draft.project
-    deadline = time.monotonic() + (PATIENCE_SECONDS if options.timeout is None else options.timeout)
-    patience = PATIENCE_SECONDS if options.timeout is None else None
-    monitor = StartMonitor(engine, project, deadline, patience, wait=options.wait)
-    previous = project if project.node_kind.is_hand_written else previous_project(global_options, project)
-    before = engine.observe(project) if options.fresh else observe_draft(engine, draft, previous)  # --fresh keeps no service
-    return choose_backend(monitor, before, previous)
+    monitor = create_monitor(engine, draft.project, options)
+    previous = previous_project(global_options, draft.project)
+    return choose_backend(monitor, observe_draft(engine, draft, previous), previous)
 
 
 def previous_project(global_options: GlobalOptions, project: ComposeProject) -> ComposeProject:
     """Return the project of the old compose file, which says where its evidence is. Without an old file, return `project`."""
-    with suppress_and_log(VotesyncError):
-        return read_project(global_options)
+    if not project.node_kind.is_hand_written:  # votesync does not write such a file
+        with suppress_and_log(VotesyncError):
+            return read_project(global_options)
     return project
 
 

@@ -83,6 +83,18 @@ def test_down_and_ps_work_with_a_damaged_compose_file(tmp_path, text):
     assert votesync(tmp_path, "ps", "--engine", "local", "--json").stdout == ""
 
 
+@pytest.mark.parametrize("options", [[], ["-v"], ["--json"], ["--file", "compose.yml"]], ids=str)
+def test_down_says_that_a_directory_has_no_project(tmp_path, options):
+    done = votesync(tmp_path, "down", "--engine", "local", *options, code=0)
+    assert f"There is no {tmp_path / 'compose.yml'}." in done.stderr
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_down_misses_no_file_in_a_project_without_services(tmp_path):
+    votesync(tmp_path, "generate")
+    assert "There is no" not in votesync(tmp_path, "down", "--engine", "local").stderr
+
+
 def test_force_replaces_an_unreadable_file(tmp_path):
     votesync(tmp_path, "generate")
     file = tmp_path / "compose.yml"

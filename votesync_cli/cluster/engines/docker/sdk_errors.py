@@ -16,6 +16,7 @@ from docker.errors import DockerException
 
 from node_runtime import platform
 from votesync_cli.advice import add_project_flags
+from votesync_cli.cluster.engines.base import PortInUse
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError, advise_on_taken_port
 
@@ -81,11 +82,13 @@ _TRANSLATIONS = (
         r"\S*?:(?P<port>\d+)\b(?!\]).*?(?:already allocated|already in use)",
         "Port {port} is already in use.",
         "{port_hint} `send` and `status` need no published port.",
+        PortInUse,
     ),
     _Translation(
         r"port is already allocated|address already in use",
         "A published port is already in use.",
-        "Publish another one (--publish PORT, or in `ports` if you wrote that), or none: `send` and `status` do not need it.",
+        "Publish another one (`up --publish PORT`, or in `ports` if you wrote that), or none: `send` and `status` need none.",
+        PortInUse,
     ),
     _Translation(
         r"non-overlapping IPv4 address pool|address pools have been fully subnetted",

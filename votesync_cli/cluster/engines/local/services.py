@@ -17,6 +17,7 @@ from pathlib import Path
 from node_runtime import platform
 from node_runtime.protocol.config import LOCAL_ENGINE_DIR, TLS_VARIABLES, parse_links
 from votesync_cli.advice import format_command
+from votesync_cli.cluster.engines.base import PortInUse
 from votesync_cli.cluster.engines.cluster_id import cluster_id_variables
 from votesync_cli.cluster.engines.local.ports import LAST_PORT, address_rewriter
 from votesync_cli.cluster.engines.local.state import PortMap, ServiceRecord
@@ -92,7 +93,7 @@ def assign_ports(services: Sequence[Service], previous: PortMap, reserve: Callab
         candidates = range(port, LAST_PORT + 1) if published is None else (published,)
         free = next((number for number in candidates if number not in taken and reserve(number, published is not None)), None)
         if free is None and published is not None:
-            raise EnvironmentFault(
+            raise PortInUse(
                 f"Port {published} on {LOOPBACK}, which the compose file publishes, is already in use.",
                 advise_on_taken_port(published),
             )

@@ -115,5 +115,5 @@ def test_a_node_avoids_a_port_that_another_program_has_on_all_addresses(local, t
 @pytest.mark.usefixtures("on_macos")
 def test_hints_name_airplay_and_the_tools_of_a_mac():
     text = "Ports are not available: exposing port TCP 0.0.0.0:5000 -> 0.0.0.0:0: bind: address already in use"
-    assert "AirPlay Receiver. Publish another port, such as --publish 5100" in error_from_text(text, "start it").hint
+    assert "AirPlay Receiver. Publish another port, such as `up --publish 5100`" in error_from_text(text, "start it").hint
     assert "`lsof -nP -iTCP:5100 -sTCP:LISTEN`" in advise_on_taken_port(5100)
