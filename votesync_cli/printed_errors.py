@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections import deque
 from collections.abc import Collection, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import groupby
 
 LAST_LINES = 5  # lines to show of a node that printed no error
@@ -13,17 +13,20 @@ ERROR_LINES = 14  # maximum number of lines to show of an error
 LINE_LENGTH = 200
 EXCERPT_LINES = 500  # lines that are kept of a long output: around its first uncaught error, and at its end
 
+_GO_FATAL = "fatal error: (?:all goroutines|concurrent map|sync: |stack overflow|runtime: )"  # from its runtime
 # The line that names an error in Python, JavaScript, Java, Go and Rust.
 _ERROR = re.compile(
-    r'(?:Exception in thread ".*?" )?(?P<error>(?:[\w.]*(?:Error|Exception|\.timeout|\.gaierror)(?::.*|$))'
-    r"|panic: .*|thread '.*' .*panicked at .*)"
+    r'(?:Exception in thread ".*?" )?(?P<error>(?:[\w.]*(?:Error|Exception|\.timeout|\.gaierror)(?: \[\w+\])?(?::.*|$))'
+    rf"|panic: .*|{_GO_FATAL}.*|thread '.*' .*panicked at .*)"
 )
 _EXCEPTION = re.compile(r"(?P<error>[\w.<>]+(?:: .*|$))")  # the line that ends a Python traceback, whatever its class is called
 # What a runtime prints with an error that has ended a thread or a task. Other errors were handled, or have ended the node.
 _UNCAUGHT = re.compile(
     "Exception (?:in thread|in callback|occurred during|happened during)"
-    "|was never retrieved|Unhandled exception|panic(?::|ked at)"
+    f"|was never retrieved|Unhandled exception|panic(?::|ked at)|{_GO_FATAL}"
 )
+_NODE_JS_EXIT = re.compile(r"Node\.js v[\d.]+$")  # Node.js ends with this line after an uncaught error
+_TOP_FRAME = re.compile(r' +File ".*", line \d+, in <module>$')
 # What Python prints before an error that does not end the program. While it exits, these may follow the error that did.
 _NOT_FATAL = re.compile("^Exception (?:ignored|in callback)|was never retrieved|^Unhandled exception in")
 _CHAINED = ("During handling of the above exception", "The above exception was the direct cause")
@@ -48,6 +51,7 @@ class PrintedError:
     message: str
     lines: tuple[str, ...]
     is_uncaught: bool = False
+    has_top_frame: bool = False  # no Python function has handled it. Only code outside of all functions may have
 
     @property
     def is_harmless(self) -> bool:
@@ -66,21 +70,42 @@ def find_error(lines: Sequence[str], *, has_exited: bool) -> PrintedError | None
     An error that a running node has handled is returned only if it is among its last lines.
     """
     lines = [_GROUP_MARGIN.sub("", line) for line in lines]
-    errors: dict[int, PrintedError] = {}  # by line index
-    is_uncaught = False
-    is_in_traceback = False
-    for index, line in enumerate(lines):
-        is_uncaught = is_uncaught or _UNCAUGHT.search(line) is not None
-        if match := _ERROR.match(line) or (is_in_traceback and _EXCEPTION.match(line)):
-            errors[index] = PrintedError(match["error"], _list_lines_around(lines, index), is_uncaught)
-            is_uncaught = False
-        is_in_traceback = line.endswith(TRACEBACK) or (is_in_traceback and line.startswith(" "))
+    errors = _index_errors(lines)
     if errors and has_exited:
         return errors[_find_fatal_error(lines, errors)]
     uncaught = [error for error in errors.values() if error.is_uncaught]
     unusual = [error for error in uncaught if error.is_unusual]
     recent = [error for index, error in errors.items() if index >= len(lines) - LAST_LINES]
     return next(iter(unusual or recent or uncaught), None)
+
+
+def find_main_error(lines: Sequence[str]) -> PrintedError | None:
+    """Return the error that may have ended the main thread of a Python program whose other threads keep it running.
+
+    A program that has printed the same frames before has survived that error.
+    """
+    errors = [each for each in _index_errors([_GROUP_MARGIN.sub("", line) for line in lines]).values() if each.has_top_frame]
+    if not errors or errors[-1].is_harmless or any(each.lines[:-1] == errors[-1].lines[:-1] for each in errors[:-1]):
+        return None
+    return errors[-1]
+
+
+def _index_errors(lines: Sequence[str]) -> dict[int, PrintedError]:
+    """Return all errors by the index of the line that names them."""
+    errors: dict[int, PrintedError] = {}
+    is_uncaught = False
+    is_in_traceback = False
+    has_top_frame = False
+    for index, line in enumerate(lines):
+        is_uncaught = is_uncaught or _UNCAUGHT.search(line) is not None
+        if match := _ERROR.match(line) or (is_in_traceback and _EXCEPTION.match(line)):
+            errors[index] = PrintedError(match["error"], _list_lines_around(lines, index), is_uncaught, has_top_frame)
+            is_uncaught = False
+        elif errors and _NODE_JS_EXIT.match(line):
+            errors[max(errors)] = replace(errors[max(errors)], is_uncaught=True)
+        is_in_traceback = line.endswith(TRACEBACK) or (is_in_traceback and line.startswith(" "))
+        has_top_frame = is_in_traceback and (has_top_frame or _TOP_FRAME.match(line) is not None)
+    return errors
 
 
 def _find_fatal_error(lines: Sequence[str], errors: Collection[int]) -> int:

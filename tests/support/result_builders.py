@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path, PurePosixPath
 from typing import Any
@@ -15,6 +16,7 @@ from votesync_cli.commands import doctor, ps, status, wait
 from votesync_cli.commands.doctor import Check
 from votesync_cli.evidence.runs.results import RunSummary, run_details, run_listing
 from votesync_cli.evidence.runs.store import Run
+from votesync_cli.evidence.runs.verdicts import RunVerdict
 from votesync_cli.lab.compare.results import Comparison, Contender, ContenderResult, Cost
 from votesync_cli.lab.grade.card import ScenarioResult
 from votesync_cli.lab.grade.failure_report import FailureReport as Story
@@ -101,13 +103,16 @@ BENCH: dict[str, Any] = {
 NEXT = "  votesync tail -f  watch the votes\n  votesync kill 4   break something"
 
 
+PASSED_RUN = RunVerdict([{"verdict": "PASS"}], by="verify", at="2026-11-24T03:31Z")
+
+
 def _recorded_run(day: int, *, latest: bool) -> RunSummary:
     started = datetime(2026, 11, day, 3, 31, 7, tzinfo=UTC)
     path = Path(f"2026-11-{day}T03-31-07Z")
     missing = () if latest else ("the log of cluster_sync_3: no such file",)
     end = started + timedelta(minutes=5)
     run = Run(path, "lab", "local", 5, 5, started, end, end, False, 2939, 1204, missing=missing)
-    return RunSummary(run, "PASS" if latest else "", 4_200_000, latest)
+    return RunSummary(run, PASSED_RUN if latest else RunVerdict(), 4_200_000, latest)
 
 
 def _who() -> CommandResult:
@@ -231,9 +236,8 @@ def sample_results() -> dict[str, Result]:
         "bench": build_bench_result("lab", 5, "turns", BENCH),
         "runs": run_listing(".votesync/runs", (_recorded_run(24, latest=False), _recorded_run(25, latest=True))),
         "runs_show": run_details(
-            _recorded_run(24, latest=False),
+            replace(_recorded_run(24, latest=False), verdict=PASSED_RUN),
             {"asked": {"nodes": 5, "faults": True}},
-            {"verdict": "PASS", "by": "verify", "at": "2026-11-24T03:31Z"},
             ({"verb": "fault", "what": "cut 1 -> 3"},),
             (("output.txt", 303_561), ("votes/cluster_sync_1.log", 325_000)),
             "latest",

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from votesync_cli.result import PagePart, Table, plural
+from votesync_cli.verify.conclusion import Word, read_conclusion
 
 MIN_MESSAGES = 10  # of each client, for a verdict
 
@@ -117,6 +118,8 @@ class ChaosResult:
         timeline: tuple[PagePart, ...] = ()
         if self.timeline is not None:
             timeline = ("", "Timeline:", self.timeline)
+        conclusion = read_conclusion(self.outcome_fields)
+        reservation = conclusion.summary if conclusion and self.verdict == "PASS" and conclusion.word is not Word.PASS else ""
         return (
             *self.report,
             *timeline,
@@ -126,7 +129,7 @@ class ChaosResult:
             *(f"FAIL: {what}" for what in self.violations),
             *(f"INCONCLUSIVE: {what}" for what in self.inconclusive_reasons),
             f"{self.verdict}: seed {self.seed}, recorded in {self.record}.",
-            *filter(None, [self.advice]),
+            *filter(None, [reservation, self.advice]),
         )
 
     def to_json(self) -> Iterator[dict[str, Any]]:

@@ -6,6 +6,7 @@ The idea of aiming a delay at the shared operation is from TSVD (Li and others, 
 from __future__ import annotations
 
 import contextlib
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import takewhile
@@ -136,6 +137,7 @@ class SlowRun(ChaosRun):
             required_delays=len(self.nodes),
             tested_writes=len(writes),
             tested_writers=len(writers),
+            writes_by_node=dict(Counter(self.nodes[write.node].name.partition("#")[0] for write in writes)),
             gaps=gaps,
             has_awaited_download=self._has_awaited_download and not (writes or self.two_writers or self.lease.problem),
             two_writers=self.two_writers.text if self.two_writers else "",
@@ -223,8 +225,7 @@ class SlowRun(ChaosRun):
         """Check the services and the file, unless that has just been done."""
         if not self._has_finding and self.read_time() > self._checked_at + _CHECK_INTERVAL_S:
             self._check_services()
-            if self.engine.hosts:
-                self.engine.hosts.fetch_files(self.project)
+            self.engine.fetch_files(self.project)
             self._has_finding = bool(self.unexpected_exits) or self._has_file_finding()
             self._checked_at = self.read_time()
 

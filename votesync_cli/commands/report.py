@@ -18,7 +18,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import Inconclusive
-from votesync_cli.evidence.reading.checking import add_earlier_failures, read_run_histories
+from votesync_cli.evidence.reading.checking import read_run_histories
 from votesync_cli.evidence.reading.custom import read_custom_run
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, name_runs
@@ -29,9 +29,8 @@ from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.run_outcome import add_outcome
 from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
-from votesync_cli.operations.verification import CheckOptions, check_run
+from votesync_cli.operations.verification import CheckOptions, check_run, conclude_run
 from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult
 from votesync_cli.verify.history import Histories
@@ -138,13 +137,13 @@ def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False) -> 
 def _check_for_report(found: RunEvidence) -> tuple[RunEvidence, Report | None, Histories | None]:
     """Return what the report needs of the check. The checker's copy of the votes is large, and is not among that."""
     found = replace(found, file=project_files.relative_to_cwd(found.file))  # the report is read on other machines
+    options = CheckOptions(saves="if it differs", keeps_logs=True)  # `runs` must not contradict it
     try:
-        checked = check_run(found, CheckOptions(saves="if it differs", keeps_logs=True))  # `runs` must not contradict it
+        checked = check_run(found, options)
     except (Inconclusive, FileNotFoundError):  # there is no file, and no proof that there was one
         log_suppressed_error()
         return found, None, read_run_histories(found)
-    verdict = add_earlier_failures(checked.report, checked.run_verdict)
-    verdict = add_outcome(verdict, checked.run_evidence, checked.evidence)
+    verdict = conclude_run(checked, options, is_about_run=True)
     sources = {*checked.run_evidence.problems, *checked.run_evidence.notes, NO_VOTE_EVENTS}  # the report says that in its words
     notes = [note for note in drop_false_leads(verdict) if note.sentence not in sources]
     return checked.run_evidence, replace_notes(verdict, notes), checked.evidence.histories

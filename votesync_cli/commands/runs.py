@@ -22,7 +22,6 @@ from votesync_cli.evidence.runs.gather import CopyBudget
 from votesync_cli.evidence.runs.logs import read_file_lines
 from votesync_cli.evidence.runs.prune import find_prune_candidates, parse_age, remove_runs
 from votesync_cli.evidence.runs.results import RunSummary, prune_result, run_details, run_listing, size_notice
-from votesync_cli.evidence.runs.verdicts import read_verdict
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.progress import print_note, print_progress
@@ -77,7 +76,7 @@ def show(global_options: GlobalOptions, run: RunArgument = store.LATEST) -> Comm
     is_exact = Path(run).exists() or (listed.latest and run == store.LATEST)
     run_argument = quote_word(run) if is_exact else record.name
     actions = tuple(parse_json_lines(read_file_lines(*files_in(record.path / store.MANUAL_ACTIONS))))
-    return run_details(listed, settings, read_verdict(record.path).to_json(), actions, files, run_argument)
+    return run_details(listed, settings, actions, files, run_argument)
 
 
 @runs.register()

@@ -15,6 +15,7 @@ from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.reading.earlier_starts import describe_failed_start, describe_older_lines, describe_untested_code
 from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.reading.idle_nodes import find_idle_nodes
 from votesync_cli.evidence.reading.missing_file import advise_on_missing_output, has_no_messages
 from votesync_cli.evidence.reading.stall import describe_run, is_running_client
 from votesync_cli.notes import FILE_HAS_STOPPED, Note
@@ -102,18 +103,15 @@ def add_outcome(report: Report, run_evidence: RunEvidence, evidence: Evidence, *
 
 def apply_facts(report: Report, facts: RunFacts) -> Report:
     """Return the report with the outcome that follows from these facts."""
-    outcome, sentence, evidence, heading, answers, _ = decide_outcome(facts)
+    conclusion = decide_outcome(facts)
     so_far = decide_outcome(facts._replace(expected_messages=0))
-    fields = {
-        "heading": heading,
-        "answers": [{name: str(value) for name, value in answer._asdict().items()} for answer in answers],
-        "evidence": [{"kind": finding.outcome.value, "text": finding.text} for finding in evidence],
+    fields = conclusion.to_json() | {
         "signs": [str(note) for note in report.findings if note.problem and not note.stalled_seconds],
         "messages_by_client": facts.file.by_client,
         "facts": facts.to_json(),
     }
-    report = replace(report, outcome_so_far=so_far.outcome.value, sentence_so_far=so_far.sentence)
-    return replace(report, outcome=outcome.value, outcome_sentence=sentence, outcome_fields=fields)
+    report = replace(report, conclusion=conclusion, outcome_so_far=so_far.outcome.value, sentence_so_far=so_far.sentence)
+    return replace(report, outcome=conclusion.outcome.value, outcome_sentence=conclusion.sentence, outcome_fields=fields)
 
 
 def _recall_chaos(facts: RunFacts, run_evidence: RunEvidence) -> RunFacts:
@@ -167,6 +165,7 @@ def gather_facts(report: Report, run_evidence: RunEvidence) -> RunFacts:
     began_at = min((each.started_at or 0 for each in services if each.role == "node"), default=0)
     problems = dict.fromkeys(note.problem for note in report.findings if note.is_about_run)
     have_nodes_finished = have_all_nodes_finished(services)
+    idle_nodes, written_at = find_idle_nodes(run_evidence)
     state = RunState(
         finished_clients=[each.service for each in clients if has_finished(each) and (each.ended_at or inf) > began_at],
         running_clients=[each.service for each in clients if not (has_ended(each) or have_nodes_finished)],
@@ -179,6 +178,8 @@ def gather_facts(report: Report, run_evidence: RunEvidence) -> RunFacts:
         unanswered=report.unanswered,
         needs_no_clients=run_evidence.has_declared_file and not clients,
         have_nodes_finished=have_nodes_finished,
+        idle_nodes=idle_nodes,
+        written_at=written_at,
     )
     untested_code = describe_untested_code(report, run_evidence)
     return RunFacts(summarize_file(report), state, untested_code=untested_code, has_failed_start=bool(report.failed_start))

@@ -90,18 +90,28 @@ def verify_run(
     """
     hosts = check_hosts_file(global_options, subject) if isinstance(subject, ComposeProject) else HostsFile()
     with open_run_evidence(global_options, subject, overrides, options.target, ROUND_END_WAIT_SECONDS) as found:
-        report, run_evidence, evidence, run_verdict = check_run(found, options)
+        checked = check_run(found, options)
+    report, run_evidence, _, run_verdict = checked
     may_be_stale = hosts.check_copy(run_evidence.size) if options.target is None else hosts.is_copy_unconfirmed
-    report = replace(report, may_be_stale=may_be_stale)
-    if is_about_run:
-        report = add_earlier_failures(report, run_verdict)
-    report = add_outcome(report, run_evidence, evidence, can_advise=options.can_advise)
+    checked = checked._replace(report=replace(report, may_be_stale=may_be_stale))
+    report = conclude_run(checked, options, is_about_run=is_about_run)
     if report.outcome == Outcome.MISTAKE and not report.failed:  # only `chaos` has seen it, in the run that wrote this file
         return add_earlier_failures(report, run_verdict)
     if run_evidence.run is not None and run_verdict.word == "FAIL" and not report.failed:
         command = format_command(f"verify --run {run_evidence.run.name}")
         note = f"The verdict of the run is still FAIL, because an earlier check knew more: see {command}."
         report = add_notes(report, Note(note))
+    return report
+
+
+def conclude_run(checked: CheckedRun, options: CheckOptions, *, is_about_run: bool) -> Report:
+    """Return the report with its outcome, and keep the conclusion with the run. See `verify_run`. Raises: OSError."""
+    report, run_evidence, evidence, verdict = checked
+    whole = add_earlier_failures(report, verdict)
+    report = add_outcome(whole if is_about_run else report, run_evidence, evidence, can_advise=options.can_advise)
+    # A start that has failed is no part of the run, and a check of the file alone may know less than earlier ones.
+    if report.conclusion and not report.failed_start and report.failed == whole.failed:
+        _save_verdict(run_evidence, verdict.with_conclusion(report.conclusion, store.now()), options)
     return report
 
 
@@ -167,17 +177,20 @@ def list_private_directories(run_evidence: RunEvidence) -> list[Path]:
 def record_verdict(
     run_evidence: RunEvidence, command: str, rows: Iterable[Row], options: CheckOptions = DEFAULT_OPTIONS
 ) -> RunVerdict:
-    """Return the verdict of the run after a check by `verify` or `chaos`, which prints these rows with --json.
-
-    It is not stored if it rests on other evidence than the run's, or if the run is an archive.
-    """
-    run = run_evidence.run
-    if run is None and run_evidence.directory is None:
+    """Return the verdict of the run after a check by `verify` or `chaos`, which prints these rows with --json."""
+    if run_evidence.run is None and run_evidence.directory is None:
         return RunVerdict()
-    stored = run_evidence.read_verdict()
-    verdict = stored.with_check(command, rows, store.now(), hash_checked_bytes(run_evidence.file, run_evidence.size))
-    is_wanted = options.saves == "always" or (options.saves == "if it differs" and stored.word not in ("", verdict.word))
-    if is_wanted and run is not None and run_evidence.overrides == NO_OVERRIDES and StatePaths.around_run(run.path):
+    sha256 = hash_checked_bytes(run_evidence.file, run_evidence.size)
+    verdict = run_evidence.read_verdict().with_check(command, rows, store.now(), sha256)
+    _save_verdict(run_evidence, verdict, options)
+    return verdict
+
+
+def _save_verdict(run_evidence: RunEvidence, verdict: RunVerdict, options: CheckOptions) -> None:
+    """Store the verdict with the run, unless it rests on other evidence than the run's, or the run is an archive."""
+    run = run_evidence.run
+    if run is None or options.saves == "never" or run_evidence.overrides != NO_OVERRIDES or not StatePaths.around_run(run.path):
+        return
+    if options.saves == "always" or run_evidence.read_verdict().shown_word not in ("", verdict.shown_word):
         with store.warn_on_failure("the verdict is not recorded"):
             write_verdict(run.path, verdict, list_private_directories(run_evidence))
-    return verdict

@@ -18,14 +18,31 @@ class Question(StrEnum):
     ORDER = "earliest_first"
     FORMAT = "format"
 
+    @property
+    def decides(self) -> bool:
+        """Whether its answer decides the outcome of a run. Otherwise it is only shown."""
+        return _DECLARATIONS[self].decides
 
-TITLES = {
-    Question.RUNS: "Starts and runs?",
-    Question.MESSAGES: "Every message, once?",
-    Question.WRITERS: "One writer at a time?",
-    Question.ORDER: "Earliest time first?",
-    Question.FORMAT: "Assignment's format?",
+    @property
+    def subject(self) -> str:
+        """What it tests, as the object of a sentence."""
+        return _DECLARATIONS[self].subject
+
+
+class _Declaration(NamedTuple):
+    title: str
+    subject: str
+    decides: bool
+
+
+_DECLARATIONS = {
+    Question.RUNS: _Declaration("Starts and runs?", "whether the nodes finish", decides=True),
+    Question.MESSAGES: _Declaration("Every message, once?", "the messages", decides=True),
+    Question.WRITERS: _Declaration("One writer at a time?", "the writers", decides=True),
+    Question.ORDER: _Declaration("Earliest time first?", "the order", decides=True),
+    Question.FORMAT: _Declaration("Assignment's format?", "the format", decides=False),
 }
+TITLES = {question: declaration.title for question, declaration in _DECLARATIONS.items()}
 
 
 class Reply(StrEnum):
@@ -47,10 +64,15 @@ class Answer(NamedTuple):
     answer: Reply
     evidence: str
 
+    @property
+    def is_failure(self) -> bool:
+        """Whether it counts against the run."""
+        return self.question.decides and self.answer in FAILURES
+
 
 def read_answers(rows: Iterable[Mapping[str, str]]) -> list[Answer]:
     """Return the answers in the field `answers` of `--json`."""
-    return [Answer(Question(row["question"]), Reply(row["answer"]), row["evidence"]) for row in rows]
+    return [Answer(Question(row["question"]), Reply(row["answer"]), str(row["evidence"])) for row in rows]
 
 
 def build_answer_table(answers: Sequence[Answer]) -> Table:

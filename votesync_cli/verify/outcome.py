@@ -5,33 +5,21 @@ A file can pass every rule although its nodes hang, and it can break a rule alth
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
-from enum import StrEnum
-from typing import Any, NamedTuple
+from collections.abc import Iterator, Sequence
 
+from node_runtime.protocol.formatting import join_with_and
 from votesync_cli.result import plural
 from votesync_cli.verify.answers import FAILURES, Answer, Question, Reply
-from votesync_cli.verify.questions import Finding, Severity, list_findings
+from votesync_cli.verify.conclusion import PASSES, Conclusion, NodeRow, Outcome, Reason, Word, choose_word
+from votesync_cli.verify.questions import Finding, Severity, has_stopped_after_error, list_findings, may_hang
 from votesync_cli.verify.run_facts import RunFacts
+
+__all__ = ["PASSES", "Conclusion", "Outcome", "decide_outcome"]  # teachers' copies of the script for a class import from here
 
 _REPEATED_CLIENTS = (
     "the clients had finished, so chaos started them again, which your nodes need not support."
     " Let them still be sending when it begins, for example 200 messages that are 0.2 s apart"
 )
-
-
-class Outcome(StrEnum):
-    """The values of `Report.outcome`. They appear in JSON, so they never change."""
-
-    NOT_TESTED = "not-tested"
-    MISTAKE = "mistake"
-    NOT_FINISHED = "not-finished"
-    POSSIBLE_MISTAKE = "possible-mistake"
-    ORDER_NOT_TESTED = "order-not-tested"
-    NO_MISTAKE = "no-mistake"
-
-
-PASSES = (Outcome.NO_MISTAKE, Outcome.ORDER_NOT_TESTED)
 _OUTCOMES = {
     Severity.OLD_CODE: (Outcome.NOT_TESTED, "Not tested"),
     Severity.MISTAKE: (Outcome.MISTAKE, "Mistake found"),
@@ -47,24 +35,6 @@ _OUTCOMES = {
 }
 
 
-class Reason(NamedTuple):
-    """An outcome, and a clause with the facts that support it."""
-
-    outcome: Outcome
-    text: str
-
-
-class Conclusion(NamedTuple):
-    """What a run has shown. The `evidence` has the worst reason first. The `sentence` is the `heading` with its reasons."""
-
-    outcome: Outcome
-    sentence: str
-    evidence: Sequence[Reason]
-    heading: str
-    answers: Sequence[Answer]
-    is_success: bool  # no mistake was found, and the order was tested unless there are no rounds to sort
-
-
 def decide_outcome(facts: RunFacts) -> Conclusion:
     """Return what a run has shown. `verify`, `report`, `live`, `chaos` and the script for a class all take it from here."""
     by_question = {question: list_findings(question, facts) for question in Question}
@@ -72,25 +42,35 @@ def decide_outcome(facts: RunFacts) -> Conclusion:
         by_question = {question: list(map(_excuse_repetition, found)) for question, found in by_question.items()}
     answers = [_choose_answer(question, found) for question, found in by_question.items()]
     findings = sorted(dict.fromkeys(each for found in by_question.values() for each in found), key=lambda each: each.severity)
-    severity = findings[0].severity
+    severity = min(each.severity for question, found in by_question.items() if question.decides for each in found)
     outcome = _OUTCOMES[severity][0]
     is_calm_lock = outcome is Outcome.ORDER_NOT_TESTED and facts.file.is_of_lock and not facts.chaos
-    heading = _choose_heading(severity, answers, facts, is_calm_lock=is_calm_lock)
+    is_idle = severity is Severity.IDLE or (may_hang(facts) and (outcome in PASSES or severity is Severity.IDLE_AFTER_FAULTS))
+    word = choose_word(Outcome.NO_MISTAKE if is_calm_lock else outcome, answers, may_hang=is_idle)
+    heading = _choose_heading(severity, word, answers, facts, is_calm_lock=is_calm_lock)
     if outcome in PASSES:  # a success says what it rests on
-        clauses = [each.evidence for each in answers if each.question is not Question.FORMAT or each.answer is Reply.NO]
+        clauses = [each.evidence for each in answers if each.question.decides or each.answer in FAILURES]
     else:
         clauses = [each.text for each in findings if each.severity is severity or each.reply in FAILURES]
     text = "; ".join(clauses)
     evidence = [Reason(_OUTCOMES[each.severity][0], each.text) for each in findings if each.severity is not Severity.NONE]
     sentence = f"{heading}. {text}." if severity is Severity.OLD_CODE else f"{heading}: {text}."
-    return Conclusion(
-        outcome, sentence, evidence or [Reason(outcome, text)], heading, answers, is_calm_lock or outcome is Outcome.NO_MISTAKE
-    )
+    nodes = list(_describe_idle_nodes(facts))
+    return Conclusion(outcome, sentence, evidence or [Reason(outcome, text)], heading, answers, word, nodes)
 
 
-def read_conclusion(fields: Mapping[str, Any]) -> Conclusion:
-    """Return the conclusion for the last row of `--json`."""
-    return decide_outcome(RunFacts.from_json(fields["facts"]))
+def _describe_idle_nodes(facts: RunFacts) -> Iterator[NodeRow]:
+    """Yield a row for each node, if the file has stopped and they may hang, or one of them may have died."""
+    nodes = facts.state.idle_nodes
+    failed = [node for node in nodes if has_stopped_after_error(node, facts)]
+    if facts.untested_code or not (failed or may_hang(facts)):
+        return
+    chaos = facts.chaos
+    for node in nodes:
+        writes = ""
+        if chaos and chaos.writes_by_node:
+            writes = f"{chaos.writes_by_node.get(node.name, 0):,}{'' if chaos.last_write_by_node else ' or more'}"
+        yield NodeRow(node.name, writes, node.last_line, node.error_lines if node in failed else ())
 
 
 def _excuse_repetition(finding: Finding) -> Finding:
@@ -110,20 +90,21 @@ def _choose_answer(question: Question, findings: Sequence[Finding]) -> Answer:
     return Answer(question, reply, "; ".join(dict.fromkeys(each.text for each in shown)))
 
 
-def _choose_heading(severity: Severity, answers: Sequence[Answer], facts: RunFacts, *, is_calm_lock: bool) -> str:
+def _choose_heading(severity: Severity, word: Word, answers: Sequence[Answer], facts: RunFacts, *, is_calm_lock: bool) -> str:
     """Return the words for the outcome, or more exact ones for a situation that those would misrepresent."""
     outcome, heading = _OUTCOMES[severity]
-    failed = [each.question for each in answers if each.answer in FAILURES]
     chaos = facts.chaos
-    if severity is Severity.IDLE and set(failed) <= {Question.FORMAT}:
+    if word is Word.DONE_OR_HANGS:
+        if any(each.question is Question.WRITERS and each.answer is Reply.YES for each in answers):
+            return "No two writers were seen, and the run is either done or hangs"
         return "The run is either done or hangs"
     if outcome not in PASSES:
         return heading
-    if failed == [Question.FORMAT] and facts.file.unread_lines:
-        heading = "The format differs, so the messages were not tested"
-    elif failed == [Question.FORMAT]:
-        heading = "Only the format differs"
-    elif is_calm_lock and facts.file.has_own_format:
+    if word is Word.OTHER_FORMAT:
+        return _describe_other_format(answers)
+    if word is Word.POSSIBLE_MISTAKE:
+        return _OUTCOMES[Severity.SIGN][1]
+    if is_calm_lock and facts.file.has_own_format:
         heading = f"No mistake found in {plural(facts.file.unread_lines, 'line')}, whose order is not tested"
     elif is_calm_lock:
         heading = "No mistake found, and there are no rounds to sort"
@@ -132,3 +113,11 @@ def _choose_heading(severity: Severity, answers: Sequence[Answer], facts: RunFac
     if chaos and chaos.delays_writes and not chaos.tested_writes:
         return f"The writes were not tested. {heading}"
     return heading
+
+
+def _describe_other_format(answers: Sequence[Answer]) -> str:
+    """Return the heading for a file whose format differs. That is the only fault only if everything else was tested."""
+    untested = [each.question.subject for each in reversed(answers) if each.answer is Reply.NOT_TESTED]
+    if not untested:
+        return "Only the format differs"
+    return f"The format differs, and this run could not test {join_with_and(untested)}"

@@ -6,14 +6,14 @@ The worst reply is the answer. Jepsen composes its checkers in the same way.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from enum import IntEnum, auto
 from typing import NamedTuple
 
 from votesync_cli.result import plural
 from votesync_cli.verify.answers import Question, Reply
 from votesync_cli.verify.findings import join_names
-from votesync_cli.verify.run_facts import ChaosFacts, FileFacts, RunFacts
+from votesync_cli.verify.run_facts import ChaosFacts, FileFacts, IdleNode, RunFacts
 
 _HARMLESS_OPENS = "That is correct only if your nodes open the file before their turn, or lock it with flock"
 _LOCK_ADVICE = "To test a lock, print `ENTER <Unix time>` before each write, and `LEAVE <Unix time>` after it"
@@ -82,8 +82,7 @@ def check_running(facts: RunFacts) -> Findings:
         yield from _check_end_of_chaos(facts, chaos)
     else:
         yield from _check_calm_end(facts)
-    if chaos or not state.crashed:  # they would name the crash again
-        yield from (Finding(Reply.PROBABLY_NOT, problem, Severity.SIGN) for problem in state.problems)
+    yield from (Finding(Reply.PROBABLY_NOT, problem, Severity.SIGN) for problem in _list_errors(facts))
     if state.finished_clients and not state.running_clients and _may_have_given_up(facts):
         text = f"{plural(len(state.finished_clients), 'client')} finished, but may have given up on nodes that hang"
         yield Finding(Reply.NOT_TESTED, f"{text}. Check what the nodes printed last")
@@ -99,6 +98,40 @@ def check_running(facts: RunFacts) -> Findings:
         yield Finding(Reply.NOT_TESTED, "no crash is known, but nothing shows that the nodes are done")
     else:
         yield Finding(Reply.NOT_TESTED, "it is not known whether any client has finished")
+
+
+def _list_errors(facts: RunFacts) -> Sequence[str]:
+    """Return a clause for each kind of error of a service, except for the crashes that `_check_calm_end` names."""
+    state = facts.state
+    if state.crashed:
+        return (state.problems or [f"{join_names(state.crashed)} crashed"]) if facts.chaos else ()
+    errors = {node.name: node.error_lines[-1] for node in state.idle_nodes if has_stopped_after_error(node, facts)}
+    if not errors:
+        return state.problems
+    verb = "have" if len(errors) > 1 else "has"
+    text = f"{join_names(list(errors))} printed a traceback, and {verb} not written since ({next(iter(errors.values()))})"
+    return [*state.problems, text]
+
+
+def has_stopped_after_error(node: IdleNode, facts: RunFacts) -> bool:
+    """Return whether a node is known not to have written after its traceback. Otherwise it may have handled the error."""
+    last_writes = facts.chaos.last_write_by_node if facts.chaos else {}
+    written_at = last_writes.get(node.name, facts.state.written_at)
+    return bool(node.error_lines) and node.error_at > written_at and not is_known_to_be_whole(facts)
+
+
+def is_known_to_be_whole(facts: RunFacts) -> bool:
+    """Return whether the expected number or the histories show that the nodes have nothing more to write."""
+    if facts.expected_messages:
+        return _has_all_messages(facts)
+    return facts.file.is_lossless and not (facts.state.running_clients or facts.state.unanswered)
+
+
+def may_hang(facts: RunFacts) -> bool:
+    """Return whether the file has stopped while services still run, and nothing shows that they are done."""
+    state = facts.state
+    has_stopped = state.idle_nodes and state.needs_no_clients
+    return bool(has_stopped or (facts.chaos and facts.chaos.ending == "stalled")) and not is_known_to_be_whole(facts)
 
 
 def _has_all_messages(facts: RunFacts) -> bool:

@@ -61,6 +61,15 @@ class FileFacts(NamedTuple):
         return self.messages > 0 and not self.unread_lines and (not self.rounds or self.messages <= self.rounds + 1)
 
 
+class IdleNode(NamedTuple):
+    """A node that still runs, although the file has stopped growing."""
+
+    name: str
+    last_line: str = ""
+    error_lines: Sequence[str] = ()  # a traceback that looks like the end of its main thread
+    error_at: float = 0.0  # the Unix time at which it printed that; 0 if that is not known
+
+
 class RunState(NamedTuple):
     """How the services stand. They are given by name."""
 
@@ -75,6 +84,8 @@ class RunState(NamedTuple):
     needs_no_clients: bool = False  # the file is declared, and the project has no clients
     have_nodes_finished: bool = False  # the file is declared, and all nodes have exited with 0
     stopped_nodes: Sequence[str] = ()  # ended by a signal
+    idle_nodes: Sequence[IdleNode] = ()
+    written_at: float = 0.0  # the Unix time of the last write by anybody, if there are `idle_nodes`
 
 
 class ChaosFacts(NamedTuple):
@@ -107,6 +118,8 @@ class ChaosFacts(NamedTuple):
     gaps: Sequence[str] = ()  # what was not tested, and why; writes come first, with a remedy if one is known
     delays_writes: bool = False  # it was a run of that kind
     tested_writers: int = 0  # the nodes that made the `tested_writes`
+    writes_by_node: Mapping[str, int] = {}  # by service; the writes that were seen
+    last_write_by_node: Mapping[str, float] = {}  # by service, in Unix time; empty unless every write was seen
     has_awaited_download: bool = False  # no write was tested, and the nodes ran while an image for the test was pulled
 
 
@@ -125,7 +138,8 @@ class RunFacts(NamedTuple):
         chaos = self.chaos._asdict() if self.chaos else None
         rules = self.file.broken_rules
         file = self.file._asdict() | {"broken_rules": list(rules.values()), "rule_names": list(rules)}  # a list, as in 0.17.0
-        return self._asdict() | {"file": file, "state": self.state._asdict(), "chaos": chaos}
+        state = self.state._asdict() | {"idle_nodes": [node._asdict() for node in self.state.idle_nodes]}
+        return self._asdict() | {"file": file, "state": state, "chaos": chaos}
 
     @classmethod
     def from_json(cls, row: Mapping[str, Any]) -> RunFacts:
@@ -135,7 +149,9 @@ class RunFacts(NamedTuple):
             chaos = chaos._replace(delays_writes=chaos.required_delays > 0)
         file = dict(row["file"])
         file["broken_rules"] = dict(zip(file.pop("rule_names", file["broken_rules"]), file["broken_rules"], strict=True))
-        return cls(**{**row, "file": FileFacts(**file), "state": RunState(**row["state"]), "chaos": chaos})
+        state = RunState(**row["state"])
+        state = state._replace(idle_nodes=[IdleNode(**node) for node in row["state"].get("idle_nodes", ())])
+        return cls(**{**row, "file": FileFacts(**file), "state": state, "chaos": chaos})
 
 
 def summarize_file(report: Report) -> FileFacts:

@@ -12,7 +12,8 @@ from typing import Any
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.notes import Note, Sentences, Weight, list_separate_lines
 from votesync_cli.result import PagePart, Quote, Table, plural
-from votesync_cli.verify.answers import build_answer_table, read_answers
+from votesync_cli.verify.answers import build_answer_table
+from votesync_cli.verify.conclusion import PASSES, Conclusion, Outcome, Word, show_idle_nodes
 from votesync_cli.verify.next_step import show_next_step
 from votesync_cli.verify.summary import Summary, TerminalFacts, describe_report, summarize
 from votesync_cli.verify.wording import (
@@ -273,6 +274,7 @@ class Report:
             format of the user's, which breaks no rule. Otherwise it is empty.
         first_number: The highest number with which a client begins to count its messages.
         has_leading_separator: Whether a separator precedes the first message.
+        conclusion: What a run of the user's nodes has shown. `outcome` and `outcome_sentence` are taken from it.
     """
 
     file: str
@@ -314,6 +316,7 @@ class Report:
     malformed: str = ""
     first_number: int = 0
     has_leading_separator: bool = False
+    conclusion: Conclusion | None = field(default=None, compare=False)
 
     def __post_init__(self) -> None:
         given = Sentences(*(getattr(self, name) for name in Sentences._fields))
@@ -452,8 +455,9 @@ def _list_outcome_fields(report: Report) -> dict[str, Any]:
 
 def show_answers(report: Report) -> tuple[Table, ...]:
     """Return the table of the five answers; nothing for votesync's own nodes, and for code that has not written the file."""
-    answers = read_answers(report.outcome_fields.get("answers", ()))
-    return (build_answer_table(answers),) if answers and not (report.caveat or report.failed_start) else ()
+    if report.conclusion is None or report.caveat or report.failed_start:
+        return ()
+    return (build_answer_table(report.conclusion.answers),)
 
 
 def _end_with_answers(report: Report) -> Iterator[PagePart]:
@@ -461,8 +465,9 @@ def _end_with_answers(report: Report) -> Iterator[PagePart]:
     for table in show_answers(report):
         yield from (table, "")
     yield report.sentence
-    fitting_outcomes = ("mistake",) if report.failed else ("no-mistake", "order-not-tested")
-    if report.outcome and report.outcome not in fitting_outcomes:
+    fitting_outcomes = (Outcome.MISTAKE,) if report.failed else PASSES
+    may_hang = report.conclusion is not None and report.conclusion.word is Word.DONE_OR_HANGS
+    if may_hang or (report.outcome and report.outcome not in fitting_outcomes):
         yield report.outcome_sentence
 
 
@@ -475,23 +480,24 @@ def _describe_outcome(report: Report, rows: Sequence[RuleRow]) -> Iterator[PageP
         yield from details
         if details and details[-1]:
             yield ""
-        yield from show_conclusion(report)
+        yield from show_conclusion(report, with_nodes=not any(note.stalled_seconds for note in report.findings))
     yield from filter(None, (report.older_lines, *show_next_step(report.next_step)))
     if report.may_be_stale:
         yield _STALE_COPY
 
 
-def show_conclusion(report: Report) -> tuple[PagePart, ...]:
-    """Return the five answers and what follows from them, or else the outcome in one sentence."""
-    if table := show_answers(report):
-        return *table, "", f"{report.outcome_fields['heading']}."
+def show_conclusion(report: Report, *, with_nodes: bool = True) -> tuple[PagePart, ...]:
+    """Return the idle nodes, the five answers and what follows from them, or else the outcome in one sentence."""
+    if report.conclusion and (table := show_answers(report)):
+        nodes = show_idle_nodes(report.conclusion.idle_nodes if with_nodes else ())
+        return *nodes, *table, "", f"{report.conclusion.heading}."
     return (report.outcome_sentence,)
 
 
 def _describe_rules(report: Report, rows: Sequence[RuleRow]) -> Iterator[PagePart]:
     """Yield the broken rules, which give the exit code, with their lines. The answers say the rest, except to --strict."""
     if report.failed:
-        if report.outcome != "not-finished" or report.is_strict:  # a run that stops leaves its last round open
+        if report.outcome != Outcome.NOT_FINISHED or report.is_strict:  # a run that stops leaves its last round open
             yield report.sentence
         yield from _describe_causes(report)
     elif report.size and report.exit_code == 3:
@@ -504,7 +510,7 @@ def _describe_rules(report: Report, rows: Sequence[RuleRow]) -> Iterator[PagePar
 def drop_false_leads(report: Report) -> list[Note]:
     """Return the notes, without the hints on a stall if a broken rule or an error has to be fixed first."""
     notes = list(report.findings)
-    if report.outcome == "mistake" or any(note.is_about_run and note.problem and note.separate_quote for note in notes):
+    if report.outcome == Outcome.MISTAKE or any(note.is_about_run and note.problem and note.separate_quote for note in notes):
         notes = [replace(note, table=None, quote=note.separate_quote) for note in notes]
         notes = [note for note in notes if not note.explains_pause or note.stalled_seconds or note.quote]
     return notes
@@ -516,7 +522,7 @@ def _describe_findings(report: Report) -> Iterator[PagePart]:
     yield from _describe_repairs(report)
     if not report.is_empty:
         yield from _describe_notes(notes, is_brief=True)
-    is_duration_said = report.outcome == "not-finished"
+    is_duration_said = report.outcome == Outcome.NOT_FINISHED
     yield from Sentences.of([note for note in notes if not (note.stalled_seconds and is_duration_said)]).stall
     yield from _show_services(notes)
 

@@ -82,7 +82,7 @@ def _has_failed(service: ServiceState) -> bool:
 
 
 def _is_finished_node(project: ComposeProject, service: ServiceState) -> bool:
-    return service.state in EXITED_STATES and service.exit_code == 0 and may_finish(project, service.service)
+    return has_ended(service) and service.exit_code == 0 and may_finish(project, service.service)
 
 
 def read_output(engine: Engine, project: ComposeProject, service: ServiceState, *, is_urgent: bool = True) -> Sequence[str]:

@@ -68,7 +68,7 @@ def have_all_nodes_finished(services: Iterable[ServiceState]) -> bool:
 def has_crashed(service: ServiceState) -> bool:
     """Return whether a service has ended by itself, and not with success."""
     if service.state == "restarting":
-        return has_ended(service)
+        return has_ended(service) and service.exit_code != 0  # `restart: always` follows a success too
     return service.oom_killed or service.exit_code not in (None, 0, *SIGNAL_EXIT_CODES)
 
 

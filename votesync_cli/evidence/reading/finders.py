@@ -6,7 +6,7 @@ import contextlib
 import time
 from collections.abc import Iterator
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 
 from node_runtime.file_system import file_size
@@ -171,7 +171,7 @@ def _add_vote_logs(found: RunEvidence, project: ComposeProject, engine: Engine |
         try:
             cluster = ClusterLogs(engine, project)
             found = replace(
-                found, services=cluster.services, read_output=partial(read_output, engine, project, is_urgent=False)
+                found, services=cluster.services, read_output=cache(partial(read_output, engine, project, is_urgent=False))
             )
         except VotesyncError as error:
             found = replace(found, problems=[*found.problems, f"No vote logs: {error.message}"])
@@ -204,5 +204,5 @@ def _add_end_of_run(found: RunEvidence, run: store.Run) -> RunEvidence:
         observed_at=run.kept.timestamp() if run.kept else None,
         services=list_recorded_services(run),
         has_recorded_services=True,
-        read_output=partial(read_recorded_output, run, found.node_kind),
+        read_output=cache(partial(read_recorded_output, run, found.node_kind)),
     )

@@ -12,8 +12,9 @@ from votesync_cli.cluster.project.services import OUTPUT_FILE
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.prune import PruneCandidate
 from votesync_cli.evidence.runs.store import Run
-from votesync_cli.evidence.runs.verdicts import read_verdict
+from votesync_cli.evidence.runs.verdicts import RunVerdict, read_verdict
 from votesync_cli.result import CommandResult, PagePart, Table, format_size
+from votesync_cli.verify.conclusion import read_conclusion
 
 LARGE_TOTAL_BYTES = 2 * 1024**3  # if all runs together are larger, a note suggests pruning
 
@@ -26,17 +27,17 @@ _INTERNAL_KEYS = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class RunSummary:
-    """A run in the list; `verdict` is PASS, FAIL, INCONCLUSIVE or empty, `size` is in bytes on the disk."""
+    """A run in the list; `size` is in bytes on the disk."""
 
     run: Run
-    verdict: str
+    verdict: RunVerdict
     size: int
     latest: bool
 
     @classmethod
     def from_run(cls, run: Run, newest: Run | None) -> RunSummary:
         """Read the verdict and the size of a run from its directory."""
-        verdict = read_verdict(run.path).word
+        verdict = read_verdict(run.path)
         return cls(run, verdict, store.disk_size(run.path), newest is not None and run.name == newest.name)
 
     def cells(self) -> tuple[str, ...]:
@@ -44,12 +45,14 @@ class RunSummary:
         run = self.run
         messages = "-" if run.messages is None else f"{run.messages:,}"
         state = f"{run.state}*" if run.missing else run.state
-        return (run.name, run.project, str(run.nodes), run.engine, state, messages, self.verdict or "-", format_size(self.size))
+        word = self.verdict.shown_word or "-"
+        return (run.name, run.project, str(run.nodes), run.engine, state, messages, word, format_size(self.size))
 
     def to_json(self) -> dict[str, Any]:
         """Return the run as `runs --json` prints it."""
         facts = {key: value for key, value in self.run.to_json().items() if key not in _INTERNAL_KEYS}
-        return {**facts, "state": self.run.state, "verdict": self.verdict or None, "bytes": self.size, "latest": self.latest}
+        words = {"verdict": self.verdict.word or None, "word": self.verdict.shown_word or None}
+        return {**facts, "state": self.run.state, **words, "bytes": self.size, "latest": self.latest}
 
 
 def size_notice(directory: Path, limit: int = LARGE_TOTAL_BYTES) -> str:
@@ -81,16 +84,16 @@ def run_listing(directory: str, rows: Sequence[RunSummary]) -> CommandResult:
 def run_details(
     summary: RunSummary,
     settings: Mapping[str, Any],
-    verdict: Mapping[str, Any],
     actions: Sequence[Mapping[str, Any]],
     files: Sequence[tuple[str, int]],
     run_argument: str,
 ) -> CommandResult:
     """Describe one run: its cluster, its verdicts, the manual actions, its files (name, bytes), and what to try next.
 
-    `verdict` comes from `RunVerdict.to_json`. `run_argument` is what `--run` takes for this run.
+    `run_argument` is what `--run` takes for this run.
     """
     run = summary.run
+    verdict = summary.verdict
     head = f"Run {run.name} of project {run.project}: {run.nodes} nodes and {run.clients} clients on the {run.engine} engine."
     facts = [*_run_facts(run), *_up_option_facts(settings)]
     facts.append(("verdict", _describe_verdict(verdict, dict(files).get(OUTPUT_FILE))))
@@ -110,7 +113,7 @@ def run_details(
             page.append("  " + format_command_line(f"{command} --run {run_argument}"))
     sizes = [{"name": name, "bytes": size} for name, size in files]
     return CommandResult(
-        page, [summary.to_json() | {"settings": settings, "verdicts": verdict, "deeds": actions, "files": sizes}]
+        page, [summary.to_json() | {"settings": settings, "verdicts": verdict.to_json(), "deeds": actions, "files": sizes}]
     )
 
 
@@ -143,25 +146,29 @@ def _up_option_facts(settings: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
         yield "up options", ", ".join(f"{name}={value}" for name, value in options.items())
 
 
-def _describe_verdict(verdict: Mapping[str, Any], file_size: int | None) -> str:
-    if not verdict:
+def _describe_verdict(verdict: RunVerdict, file_size: int | None) -> str:
+    if not verdict.to_json():
         return f"none: run {format_command('verify')}"
-    text = f"{verdict.get('verdict')}, by {verdict.get('by')} at {verdict.get('at')}"
-    checked_size = next((row["size"] for row in verdict.get("verify", ()) if "size" in row), None)
+    text = f"{verdict.shown_word}, by {verdict.by} at {verdict.at}"
+    checked_size = next((row["size"] for row in verdict.verify if "size" in row), None)
     if checked_size is not None and file_size not in (None, checked_size):
         return f"{text}, when the file had {checked_size:,} bytes"
     return text
 
 
-def _verdict_facts(verdict: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    rules = [row for row in verdict.get("verify", ()) if "rule" in row]
+def _verdict_facts(verdict: RunVerdict) -> Iterator[tuple[str, str]]:
+    if verdict.conclusion:
+        yield "conclusion", verdict.conclusion.summary
+    rules = [row for row in verdict.verify if "rule" in row]
     for status in ("FAIL", "PASS", "NOT CHECKED"):
         names = [str(row["rule"]) for row in rules if row.get("status") == status]
         if names:
             yield status, ", ".join(names)
-    last = next((row for row in verdict.get("chaos", ()) if "seed" in row), None)
+    last = next((row for row in verdict.chaos if "seed" in row), None)
     if last is not None:
-        yield "chaos", f"{last.get('verdict')}: seed {last['seed']}, {last.get('faults')} faults in {last.get('seconds')} s"
+        conclusion = read_conclusion(last)
+        word = conclusion.word if conclusion else last.get("verdict")
+        yield "chaos", f"{word}: seed {last['seed']}, {last.get('faults')} faults in {last.get('seconds')} s"
         yield from (("chaos found", str(finding)) for finding in (*last.get("wrong", ()), *last.get("doubts", ())))
 
 

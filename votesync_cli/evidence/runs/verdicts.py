@@ -19,6 +19,7 @@ from typing import Any
 from votesync_cli.cluster.project.path_text import remove_directories
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.evidence.runs import store
+from votesync_cli.verify.conclusion import Conclusion, read_conclusion
 
 Row = dict[str, Any]  # a line that `verify` or `chaos` prints with --json
 
@@ -36,19 +37,26 @@ class RunVerdict:
     sha256: str = ""  # of the bytes that the rows of `verify` are about; versions before 0.7.0 did not record it
     by: str = ""
     at: str = ""
+    conclusion: Conclusion | None = None  # of the last check of the user's nodes, until the file changes
 
     @property
     def word(self) -> str:
-        """PASS, FAIL or INCONCLUSIVE; empty if the run was never checked."""
+        """PASS, FAIL or INCONCLUSIVE, as the rules say; empty if the run was never checked."""
         return str(_find_totals(self.rows or self.chaos).get("verdict", ""))
+
+    @property
+    def shown_word(self) -> str:
+        """What displays call the run. For the user's nodes, the rules alone would misrepresent it."""
+        return self.conclusion.word.value if self.conclusion else self.word
 
     @property
     def rows(self) -> list[Row]:
         """The verdict in the form of `verify --json`. If only `chaos` found a failure, that is a row of its own."""
         chaos = _find_totals(self.chaos)
-        totals = _find_totals(self.verify)
+        concluded = self.conclusion.to_json() if self.conclusion else {}
+        totals = _find_totals(self.verify) | concluded
         if chaos.get("verdict") != "FAIL" or totals.get("verdict") == "FAIL":
-            return list(self.verify)
+            return [row | concluded if "verdict" in row else row for row in self.verify]
         findings = "; ".join(str(finding).rstrip(".") for finding in chaos.get("wrong", ()))
         failure = make_failure_row("chaos", f"with seed {chaos.get('seed')}: {findings}", "chaos")
         return _join_rows([*_index_rules(self.verify).values(), failure], totals)
@@ -58,13 +66,21 @@ class RunVerdict:
         new_rows = [row | {key: os.path.basename(row[key]) for key in row.keys() & {"file", "record"}} for row in rows]
         if command != "chaos":
             merged = replace(self, verify=self._merge_rules(new_rows, sha256), sha256=sha256)
+            if (merged.sha256, merged.word) != (self.sha256, self.word):
+                merged = replace(merged, conclusion=None)
         elif _find_totals(self.chaos).get("verdict") == "FAIL":
             return self  # other faults say nothing about those that the cluster did not survive
         else:
-            merged = replace(self, chaos=new_rows)
+            merged = replace(self, chaos=new_rows, conclusion=read_conclusion(_find_totals(new_rows)))
         if merged.word != _find_totals(new_rows).get("verdict"):
             return merged
         return replace(merged, by=command, at=store.iso_time(moment))
+
+    def with_conclusion(self, conclusion: Conclusion, moment: datetime) -> RunVerdict:
+        """Return the verdict with what `verify` has concluded from its last check."""
+        if conclusion.word == self.shown_word:
+            return replace(self, conclusion=conclusion)
+        return replace(self, conclusion=conclusion, by="verify", at=store.iso_time(moment))
 
     def _merge_rules(self, rows: Sequence[Row], sha256: str) -> list[Row]:
         """Return the rows of a new check, with the earlier row in place of each one that knows less."""
@@ -82,7 +98,8 @@ class RunVerdict:
     def to_json(self) -> dict[str, Any]:
         """Return the contents of `verdict.json`; nothing if the run was never checked."""
         head = {"verdict": self.word, "by": self.by, "at": self.at, "sha256": self.sha256}
-        return {key: value for key, value in (head | {"verify": self.verify, "chaos": self.chaos}).items() if value}
+        body = {"verify": self.verify, "chaos": self.chaos, "conclusion": self.conclusion and self.conclusion.to_json()}
+        return {key: value for key, value in {**head, **body}.items() if value}
 
 
 def make_failure_row(rule: str, what: str, found_by: str, moment: int | None = None) -> Row:
@@ -129,7 +146,18 @@ def read_verdict(directory: Path) -> RunVerdict:
     data = store.read_json(directory / store.VERDICT)
     verify = [_mark_row_of_grade(row) for row in _select_rows(data.get("verify"))]
     sha256, by, at = (str(data.get(key) or "") for key in ("sha256", "by", "at"))
-    return RunVerdict(verify, _select_rows(data.get("chaos")), sha256, by, at)
+    chaos = _select_rows(data.get("chaos"))
+    fields = data.get("conclusion") or _find_conclusion_of_chaos(chaos, verify)
+    return RunVerdict(verify, chaos, sha256, by, at, read_conclusion(fields) if isinstance(fields, dict) else None)
+
+
+def _find_conclusion_of_chaos(chaos: Sequence[Row], verify: Sequence[Row]) -> Row:
+    """Return the only conclusion that 0.18.0 stored, unless `verify` has checked another file since, or found more."""
+    checked = _find_totals(verify)
+    match totals := _find_totals(chaos):
+        case {"facts": {"file": {"size": size}}, "verdict": word} if size == checked.get("size"):
+            return totals if word == "FAIL" or checked["verdict"] != "FAIL" else {}
+    return {}
 
 
 def _select_rows(value: object) -> list[Row]:

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 
 from votesync_cli.evidence.votelog.text import sparkline
 from votesync_cli.result import Table
-from votesync_cli.verify.outcome import PASSES
 from votesync_cli.views.report import tables
 from votesync_cli.views.report.model import RunReport
 from votesync_cli.views.report.tables import ShortenedTable
@@ -43,14 +42,12 @@ def code_block(lines: str) -> str:
 
 def _blocks(model: RunReport) -> Iterator[str]:
     word, sentence = tables.build_headline(model)
-    if model.verdict and model.verdict.outcome and bool(model.verdict.failed) == (model.verdict.outcome in PASSES):
-        word, _ = tables.build_headline(model.reword_for_people())  # the rules alone would misrepresent the run
+    outcome = "" if model.verdict and model.verdict.caveat else tables.describe_outcome(model)  # the story ends with a caveat
     yield f"# votesync report: {escape_markdown(model.title)}"
     yield from map(escape_markdown, model.story)
-    yield f"**{word}.** {escape_markdown(sentence)}"
+    yield f"**{word}.** {escape_markdown(outcome or sentence)}"
     yield from map(markdown_table, tables.list_answer_tables(model))
-    if model.verdict and not model.verdict.caveat:  # if there is a caveat, the story already ends with it
-        yield escape_markdown(tables.describe_outcome(model))
+    yield escape_markdown(sentence) if outcome else ""
     yield from (f"*{escape_markdown(note)}*" for note in model.notes)
     if model.outages or model.fault_spans:
         yield "## Outages and faults"

@@ -15,7 +15,6 @@ from typing import NamedTuple
 from votesync_cli.evidence.votelog.recording import session_sort_key
 from votesync_cli.evidence.votelog.text import format_duration, format_round_duration
 from votesync_cli.result import Table, plural
-from votesync_cli.verify.outcome import PASSES, Outcome, read_conclusion
 from votesync_cli.verify.promises import promise_of
 from votesync_cli.verify.verdict import Report, Status, Verdict, show_answers, show_conclusion
 from votesync_cli.views.report.clients import ClientStats, Overtaken
@@ -56,42 +55,31 @@ class ShortenedTable(NamedTuple):
 
 # --- the verdict ---
 
-_OUTCOME_WORDS = {
-    Outcome.NOT_TESTED: "NOT TESTED",
-    Outcome.MISTAKE: "FAIL",
-    Outcome.NOT_FINISHED: "UNFINISHED",
-    Outcome.POSSIBLE_MISTAKE: "POSSIBLE MISTAKE",
-    Outcome.ORDER_NOT_TESTED: "ORDER NOT TESTED",
-    Outcome.NO_MISTAKE: "PASS",
-}
-
 
 def build_headline(model: RunReport) -> tuple[str, str]:
-    """Return PASS, UNFINISHED, FAIL or NOT CHECKED, and an explanation. A PASS says how many rules were not checked.
-
-    For people, a run of the user's nodes gets its outcome instead, as from `verify`.
-    """
+    """Return the word for the run, and an explanation. For people, that of the user's nodes is their outcome."""
     verdict = model.shown_verdict
     if verdict is None:
         return "NOT CHECKED", model.missing.get("file", "Nothing was checked.")
+    word = _choose_outcome_word(verdict)
     if verdict.outcome and verdict.is_brief:
-        return _choose_outcome_word(verdict), describe_outcome(model)
-    word = {0: "PASS", 1: "FAIL"}.get(verdict.exit_code, "NOT CHECKED")
-    if word == "PASS" and (verdict.unanswered or verdict.failed_clients):
-        word = "UNFINISHED"
-    elif word == "PASS" and verdict.unchecked:
-        word += f", {plural(len(verdict.unchecked), 'rule')} not checked"
-    elif word == "PASS" and verdict.unchecked_bytes:
-        word += f", {plural(verdict.unchecked_bytes, 'byte')} not checked"
+        return word, describe_outcome(model)
     if verdict.may_be_stale and verdict.is_brief and not verdict.is_empty:  # only then the sentence does not say it
         return word, f"{verdict.sentence} This copy of the swarm's file may be stale."
     return word, verdict.sentence
 
 
 def _choose_outcome_word(verdict: Report) -> str:
-    if verdict.outcome in PASSES and verdict.failed:
-        return "OTHER FORMAT"
-    return "PASS" if read_conclusion(verdict.outcome_fields).is_success else _OUTCOME_WORDS[Outcome(verdict.outcome)]
+    """Return the word of the conclusion. For votesync's own nodes, the rules decide, and a PASS says what was not checked."""
+    if verdict.conclusion:
+        return verdict.conclusion.word.value
+    if verdict.exit_code:
+        return "FAIL" if verdict.failed else "NOT CHECKED"
+    if verdict.unanswered or verdict.failed_clients:
+        return "UNFINISHED"
+    if verdict.unchecked:
+        return f"PASS, {plural(len(verdict.unchecked), 'rule')} not checked"
+    return f"PASS, {plural(verdict.unchecked_bytes, 'byte')} not checked" if verdict.unchecked_bytes else "PASS"
 
 
 def describe_outcome(model: RunReport) -> str:

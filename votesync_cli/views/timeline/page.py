@@ -19,8 +19,8 @@ from votesync_cli.evidence.votelog.events import Ballot, Decided, Kept, Repaired
 from votesync_cli.evidence.votelog.text import shorten_text
 from votesync_cli.evidence.votelog.timing import RoundSpan
 from votesync_cli.jsonlines import parse_json_object
-from votesync_cli.verify.answers import FAILURES, Question, Reply, build_answer_table
-from votesync_cli.verify.outcome import read_conclusion
+from votesync_cli.verify.answers import build_answer_table
+from votesync_cli.verify.conclusion import Word, read_conclusion
 from votesync_cli.verify.summary import TerminalFacts, summarize
 from votesync_cli.views.timeline.diagram import ARROW_KINDS, Arrow, Bar, DiagramPoint, Timeline
 from votesync_cli.views.timeline.modules import join_modules
@@ -162,20 +162,16 @@ def describe_verdict(rows: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None
     locations = (first_failed.get("counterexample") or {}).get("places", ())
     quotes = [(f"{place.get('source', 'line')} {place.get('line') or ''}", _describe_quote(place)) for place in locations]
     verdict = {"verdict": summary.verdict, "text": summary.text, "rules": rules, "quotes": quotes}
-    return verdict | _describe_answers(rows[-1]) if "answers" in rows[-1] else verdict
+    return verdict | _describe_answers(rows[-1])
 
 
 def _describe_answers(totals: Mapping[str, Any]) -> dict[str, Any]:
-    """Return what takes the place of the rules for the user's nodes. Only a success gets a tick, and only a "no" a cross."""
+    """Return what takes the place of the rules for the user's nodes; nothing for other nodes."""
     conclusion = read_conclusion(totals)
-    failed = [each for each in conclusion.answers if each.answer in FAILURES and each.question is not Question.FORMAT]
-    word = "FAIL" if any(each.answer is Reply.NO for each in failed) else "INCONCLUSIVE"
-    text = f"{conclusion.heading}: {failed[0].evidence if failed else conclusion.evidence[0].text}."
-    if conclusion.is_success:
-        messages = next(each for each in conclusion.answers if each.question is Question.MESSAGES)
-        word = "PASS" if messages.answer is Reply.YES else "INCONCLUSIVE"
-        text = f"{conclusion.heading}." if word == "PASS" else f"{conclusion.heading}. {messages.evidence}."
-    return {"verdict": word, "text": text, "answers": build_answer_table(conclusion.answers).rows}
+    if conclusion is None:
+        return {}
+    verdict = conclusion.word.value if conclusion.word in (Word.PASS, Word.FAIL) else "INCONCLUSIVE"
+    return {"verdict": verdict, "text": conclusion.summary, "answers": build_answer_table(conclusion.answers).rows}
 
 
 def _describe_quote(place: Mapping[str, Any]) -> str:

@@ -270,7 +270,7 @@ def test_a_download_that_has_delayed_the_slow_test_is_named_with_its_remedy(solu
 def test_a_file_without_any_separator_is_tested_and_differs_only_in_its_format(solution):
     solution.text = file_of(good_rounds(30, sessions=1)).replace(b"#" * 56 + b"\n", b"")
     verdict = solution.judge(code=1)
-    assert verdict["heading"] == "Only the format differs"
+    assert verdict["heading"].startswith("The format differs, and this run could not test the order")
     assert verdict["stalled"] is False
 
 

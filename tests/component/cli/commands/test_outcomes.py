@@ -91,15 +91,15 @@ RUNS = {
     "the user has stopped a client": (GOOD, {"client0": {"exit_code": 143}}, 0, "not-finished", "client0 was stopped"),
     "the nodes never flush": (b"", {}, 3, "not-tested", "the nodes have written nothing"),
     "a round is lost": (file_of(ROUNDS[::2]), {}, 0, "possible-mistake", "messages may be missing"),
-    "no separators": (WITHOUT_SEPARATORS, {}, 1, "order-not-tested", "Only the format differs"),
-    "empty lines": (GOOD.replace(b"#\n", b"#\n\n"), {}, 1, "no-mistake", "Only the format differs"),
+    "no separators": (WITHOUT_SEPARATORS, {}, 1, "order-not-tested", "could not test the order"),
+    "empty lines": (GOOD.replace(b"#\n", b"#\n\n"), {}, 1, "no-mistake", "The format differs"),
     "a format of its own": (b"node 1 wrote 1\nnode 0 wrote 1\n", {}, 1, "order-not-tested", "2 lines, but only messages"),
     "two nodes write at once": (MIXED, {}, 1, "mistake", "the lines of two messages are mixed"),
     "a message lacks its second line": (GOOD + b"Container 1 \n" + b"#" * 56 + b"\n", {}, 1, "mistake", "is broken"),
     "one message lacks its first line": (GOOD.replace(b"Container 1 \n", b"", 1), {}, 1, "mistake", "is broken"),
     "only the separators arrive": ((b"#" * 56 + b"\n") * 3, {}, 1, "mistake", "is broken"),
-    "a title above the rounds": (b"Lab 3\n" + GOOD, {}, 1, "no-mistake", "Only the format differs"),
-    "a title above each round": (TITLED_ROUNDS, {}, 1, "order-not-tested", "Only the format differs"),
+    "a title above the rounds": (b"Lab 3\n" + GOOD, {}, 1, "no-mistake", "The format differs"),
+    "a title above each round": (TITLED_ROUNDS, {}, 1, "order-not-tested", "could not test the order"),
     "separators begin the rounds": (LEADING_SEPARATORS, RUNNING, 1, "not-finished", "either done or hangs"),
     "the last message is overwritten": (OVERWRITTEN, {}, 1, "possible-mistake", "may have overwritten"),
     "one client's last message is lost": (file_of([*ROUNDS[:2], ROUNDS[2][:1]]), {}, 0, "no-mistake", "really sent fewer"),
@@ -132,7 +132,7 @@ def test_a_pipe_ends_with_what_the_rules_do_not_show(lab):
 def test_a_report_in_markdown_does_not_begin_with_a_pass_after_a_crash(lab):
     set_up_run(lab, GOOD, CRASHED)
     lab.run("report", "--markdown", "run.md")
-    assert "**UNFINISHED.**" in (lab.project.directory / "run.md").read_text("utf-8")
+    assert "**FAIL.** Not finished." in (lab.project.directory / "run.md").read_text("utf-8")
 
 
 def test_separators_that_begin_the_rounds_are_named_as_the_cause_of_an_open_round(lab):
@@ -158,14 +158,20 @@ def test_a_file_without_separators_fails_only_complete(lab):
 PAGES = {
     "a correct solution": (GOOD, {}, 0, "PASS", "No mistake found."),
     "a correct lock": (WITHOUT_VOTING, {}, 0, "PASS", "No mistake found, and there are no rounds to sort."),
-    "no separators": (WITHOUT_SEPARATORS, {}, 1, "PASS", "Only the format differs."),
+    "no separators": (
+        WITHOUT_SEPARATORS,
+        {},
+        1,
+        "INCONCLUSIVE",
+        "The format differs, and this run could not test the order and the writers.",
+    ),
     "a round is lost": (file_of(ROUNDS[::2]), {}, 0, "INCONCLUSIVE", "Possible mistake: messages may be missing."),
     "one client has fewer messages": (
         file_of([*ROUNDS[:2], ROUNDS[2][:1]]),
         {},
         0,
         "INCONCLUSIVE",
-        "No mistake found. 5 messages, 2 to 3 from each of 2 clients. Check that some clients have really sent fewer.",
+        "No mistake found: 5 messages, 2 to 3 from each of 2 clients. Check that some clients have really sent fewer.",
     ),
     "a node has crashed": (GOOD, CRASHED, 0, "FAIL", "Not finished: node1 crashed."),
 }

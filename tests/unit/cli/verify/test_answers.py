@@ -37,9 +37,10 @@ SLOW_PASS = "no-mistake", "No mistake found after 3 delays"
 MISTAKE = "mistake", "Mistake found"
 UNFINISHED = "not-finished", "Not finished"
 DOUBT = "possible-mistake", "Possible mistake"
-FORMAT = "no-mistake", "Only the format differs"
-FORMAT_WITHOUT_ORDER = "order-not-tested", "Only the format differs"
-UNREAD = "order-not-tested", "The format differs, so the messages were not tested"
+DIFFERS = "The format differs, and this run could not test "
+FORMAT = "no-mistake", f"{DIFFERS}the writers"
+FORMAT_WITHOUT_ORDER = "order-not-tested", f"{DIFFERS}the order and the writers"
+UNREAD = "order-not-tested", f"{DIFFERS}the order, the writers and the messages"
 HANG = SLOW._replace(ending="stalled", calm_messages=9)
 SECTIONS = Verdict("one-writer", Status.PASS, "")
 LETTERS = {"yes": "y", "no": "n", "probably not": "p", "not tested": "-"}
@@ -54,7 +55,20 @@ ANSWERS = {
     "a correct lock": (LOCK, FINISHED, {}, "yy--y", ("order-not-tested", "No mistake found, and there are no rounds to sort")),
     "a correct lock with slow nodes": (LOCK, FINISHED, {"chaos": SLOW}, "yyy-y", SLOW_PASS),
     "no separators": (NO_SEPARATORS, FINISHED, {}, "yy--n", FORMAT_WITHOUT_ORDER),
-    "no separators, with slow nodes": (NO_SEPARATORS, FINISHED, {"chaos": SLOW}, "yyy-n", FORMAT),
+    "no separators, with slow nodes": (
+        NO_SEPARATORS,
+        FINISHED,
+        {"chaos": SLOW},
+        "yyy-n",
+        ("no-mistake", f"{DIFFERS}the order"),
+    ),
+    "empty lines, with slow nodes": (
+        make_report(UNFRAMED, PASSED, NUMBERED, **EVEN),
+        FINISHED,
+        {"chaos": SLOW},
+        "yyyyn",
+        ("no-mistake", "Only the format differs"),
+    ),
     "no separators, and a lost message": (NO_SEPARATORS, FINISHED, {"expected_messages": 5}, "-n--n", UNFINISHED),
     "no separators, and a hang": (NO_SEPARATORS, STALLED, {"expected_messages": 5}, "nn--n", UNFINISHED),
     "no separators, and clients that stay": (NO_SEPARATORS, STALLED, {"expected_messages": 4}, "yy--n", FORMAT_WITHOUT_ORDER),

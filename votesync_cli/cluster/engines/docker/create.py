@@ -235,7 +235,7 @@ def parse_container_state(
         config_hash=config_hash,
         pid=state.get("Pid") or None,
         container=str(inspected["Id"])[:12],  # as the docker command shows it
-        exit_code=state.get("ExitCode") if status in EXITED_STATES else None,
+        exit_code=state.get("ExitCode") if status in EXITED_STATES or (status, role) == ("restarting", "node") else None,
         client_address=_client_address(project, inspected, port, reachable) if port else None,
         is_address_assumed=is_assumed,
         may_finish=project.declared_file is not None,
