@@ -27,6 +27,7 @@ from votesync_cli.verify.findings import (
 )
 from votesync_cli.verify.history import Histories
 from votesync_cli.verify.mistakes import MAX_BLOCKS, MAY_BE_MISSING, ClientTally, SentMessages, find_mixed_blocks
+from votesync_cli.verify.normalize import BYTE_ORDER_MARK, find_saved_form
 from votesync_cli.verify.promises import JOURNALS, RULES
 from votesync_cli.verify.reader import NO_TRAILING_SPACE, BlockBatch, FileEnd, Malformed, read_blocks
 from votesync_cli.verify.rules_copies import check_copies
@@ -50,6 +51,9 @@ from votesync_cli.verify.rules_sections import (
 from votesync_cli.verify.rules_votes import VotesChecker
 from votesync_cli.verify.verdict import MAX_SHOWN, Counterexample, FileRepair, Place, Report, Status, Verdict, add_notes
 from votesync_cli.verify.vote_evidence import VoteIndex
+
+_BLOCK_LINES = 2
+_PLAIN_TEXT_HINT = "It has to be plain UTF-8, without a byte order mark, and with LF at the end of each line."
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,6 +143,7 @@ class _Checker:
         self._tally = ClientTally()
         self._has_mixed_blocks = False
         self._has_own_format = False
+        self._saved_form = ""  # as `find_saved_form` names it
 
     def run(
         self, size: int | None, progress: Callable[[int], None] | None, observers: Sequence[Callable[[BlockBatch], None]]
@@ -158,6 +163,7 @@ class _Checker:
             if not self._has_own_format:
                 self._check_framing_after(end)
         self._explain_framing()
+        self._explain_saved_form()
         verdicts = self._make_verdicts(self._finish_rules(end, is_growing=extra_bytes > 0))
         if self._framing.has_zeros and self._evidence.journals and self._evidence.is_project:
             remedy = f"{format_command('up')} restores it from the journals"
@@ -189,6 +195,9 @@ class _Checker:
             return "mixed"
         if not framing.findings.count:
             return ""
+        is_only_first_block = framing.findings.count <= _BLOCK_LINES
+        if self._saved_form and (self._saved_form != BYTE_ORDER_MARK or is_only_first_block):
+            return "unread"
         if framing.has_zeros or (framing.blocks and framing.lone_headers):
             return "broken"
         if framing.unread_messages:
@@ -245,6 +254,19 @@ class _Checker:
                 violations.first = mixed
             else:
                 self._notes.append(Note(f"{mixed.what}. {mixed.hint}", quote=mixed.quote.lines))
+
+    def _explain_saved_form(self) -> None:
+        """Say so if lines are malformed because of how the file was saved. Its messages may then all be there."""
+        violations = self._framing.findings
+        self._saved_form = find_saved_form(self._file) if violations.count else ""
+        if not self._saved_form:
+            return
+        what = f"line 1 cannot be read, because the file was saved with {self._saved_form}"
+        violations.first = replace(violations.first, what=what, on_terminal="", hint=_PLAIN_TEXT_HINT)
+        if self._saved_form != BYTE_ORDER_MARK:
+            self._framing.has_zeros = False  # they belong to the encoding
+            if self._histories:
+                self._histories.is_file_readable = False
 
     def _check_framing_after(self, end: FileEnd) -> None:
         """Look for malformed lines in the part of a recorded file that is newer than the evidence."""

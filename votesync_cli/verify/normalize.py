@@ -21,7 +21,10 @@ from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.errors import UsageError
 
 CR_LINE_ENDS = "CR as its line ends"
+BYTE_ORDER_MARK = "a byte order mark"
+_GZIP_COMPRESSION = "gzip compression"
 _CHUNK = 1024 * 1024
+_START_BYTES = 64  # more than the first line of a message
 _SEPARATOR_LINE = SEPARATOR[:-1]
 _TRIMMED_HEADER = re.compile(rb"(?m)^Container \d{1,2}$")
 _TRIMMED_LINE = re.compile(rb"(?m)^(?:Container \d{1,2}|Mensagem: client [\w.:-]+ time: \d+ - message:)$")
@@ -34,7 +37,7 @@ _OTHER_ARCHIVE = re.compile(rb"PK\x03\x04|BZh[1-9]1AY|\xfd7zXZ|\x28\xb5\x2f\xfd|
 _GZIP_ERRORS = (gzip.BadGzipFile, EOFError, zlib.error)
 # By the first bytes of a file: what is different about it, and its codec. The mark of UTF-32 begins with that of UTF-16.
 _ENCODINGS = {
-    codecs.BOM_UTF8: ("a byte order mark", "utf-8-sig"),
+    codecs.BOM_UTF8: (BYTE_ORDER_MARK, "utf-8-sig"),
     codecs.BOM_UTF32_LE: ("UTF-32", "utf-32"),
     codecs.BOM_UTF32_BE: ("UTF-32", "utf-32"),
     codecs.BOM_UTF16_LE: ("UTF-16", "utf-16"),
@@ -141,6 +144,19 @@ def _remove_padding(lines: bytes, paddings: set[bytes]) -> bytes:
     return _TRIMMED_LINE.sub(rb"\g<0> ", _SPACE_AT_LINE_END.sub(b"\n", lines))
 
 
+def find_saved_form(file: BinaryIO) -> str:
+    """Return with what a file was saved, such as "UTF-16", if its first bytes show that it is no plain text. Otherwise ""."""
+    if not file.seekable():
+        return ""
+    file.seek(0)
+    start = file.read(_START_BYTES)
+    if start.startswith(_GZIP):
+        return _GZIP_COMPRESSION
+    encoding = next((name for mark, (name, _) in _ENCODINGS.items() if start.startswith(mark)), "")
+    has_cr_line_ends = b"\rMensagem:" in start
+    return CR_LINE_ENDS if has_cr_line_ends else encoding
+
+
 def decode_text(source: BinaryIO, target: BinaryIO, max_size: int) -> tuple[str, ...]:
     """Write a file that is compressed, or has another encoding or CR line ends, as plain UTF-8. Return what was different.
 
@@ -163,7 +179,7 @@ def _read_as_utf8(source: BinaryIO, differences: dict[str, None]) -> Iterator[by
     """Yield the text in chunks, and add to `differences` what had to be converted."""
     stream: BinaryIO | gzip.GzipFile = source
     if isinstance(source, io.BufferedReader) and source.peek(len(_GZIP)).startswith(_GZIP):
-        differences["gzip compression"] = None
+        differences[_GZIP_COMPRESSION] = None
         stream = gzip.GzipFile(fileobj=source)
     chunk = stream.read(_CHUNK)
     decoder = None

@@ -71,6 +71,7 @@ class HistoryChecker:
         self._untimed = 0  # recorded blocks whose clock is unknown
         self._unknown_node = 0  # recorded blocks that name a node which their client may have used without a record
         self._unreadable = bytearray()  # the lines that name no session
+        self.is_file_readable = True  # otherwise any message may be in it, as in a file that was saved as UTF-16
         self.reworded = 0  # acknowledged messages that are only in those lines
         self.swaps = Violations()
         self._losses = Violations()
@@ -288,7 +289,7 @@ class HistoryChecker:
             if not history.proofs[index] or index in history.late:
                 continue
             position = self._find_unreadable(history.acknowledged(index), position)
-            if position >= 0:
+            if position >= 0 or not self.is_file_readable:
                 self.reworded += 1
                 continue
             substitute = self._substitutes.get((history.name, index))

@@ -127,7 +127,7 @@ def _advise_on_mounting(services: Sequence[Service], directory: Path, file: Path
     if any(service.volumes or service.other_volumes for service in services):
         step += " If it has `volumes:` already, add the entry to that list."
     if any(service.other_volumes for service in services):
-        step += " votesync cannot see a file in a volume of Docker's."
+        step += " votesync cannot see a file in a named volume."
     return f"{step}\n     volumes: [{json.dumps(mount, ensure_ascii=False)}]"
 
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from votesync_cli.advice import format_command, quote_word
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
-from votesync_cli.cluster.project.recovery import read_recoveries
+from votesync_cli.cluster.project.recovery import current_generation, read_recoveries
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.logs import ClusterLogs
@@ -20,7 +20,9 @@ def explain_lost_votes(project: ComposeProject, logs: ClusterLogs, used_runs: Se
     runs = store.project_runs(project)
     if not logs.nodes and runs and runs[-1] not in used_runs and any((runs[-1].path / store.VOTES).glob("*.log")):
         path = quote_word(shorten_path(runs[-1].path / store.VOTES))
-        yield f"The vote logs of run {runs[-1].name} do not cover this file. To use them anyway: --votes {path}"
+        is_usable = store.has_all_votes(runs[-1]) and runs[-1].generation == current_generation(project)
+        reason = "the file has changed since" if is_usable else "they may be incomplete, or about an earlier file"
+        yield f"The vote logs of run {runs[-1].name} were not used, because {reason}. To use them anyway: --votes {path}"
     elif not project.node_kind.is_built_in:
         return
     elif cause := _find_cause(project, runs, logs, has_used_runs=bool(used_runs)):
