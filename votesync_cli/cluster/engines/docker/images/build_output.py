@@ -15,7 +15,10 @@ from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, print_la
 from votesync_cli.cluster.project.services import Build
 from votesync_cli.errors import EnvironmentFault, VotesyncError
 
-BASE_IMAGE_HINT = "Name an image on this machine with Python 3.11 or newer: --base-image NAME (`docker images` lists them)"
+BASE_IMAGE_HINT = (
+    "Name an image on this machine with Python 3.11 or newer, with `up --base-image NAME` or VOTESYNC_BASE_IMAGE"
+    " (`docker images` lists them)"
+)
 
 # Where a pattern has two alternatives, the first is Docker's text and the second is Podman's.
 _STEP = re.compile(r"^(?:Step |(?:\[\d+/\d+\] )?STEP )(\d+)/(\d+) ?: (\S.*)", re.MULTILINE)
