@@ -350,7 +350,8 @@ def explain_time_limit(run: Result, required: int | None, seconds: int) -> Resul
         else each
         for each in run.answers
     ]
-    heading = run.heading if list_failures(answers) else f"No mistake found before {limit}"
+    has_failed = any(each.answer in FAILURES for each in answers)
+    heading = run.heading if has_failed else f"No mistake found before {limit}"
     return run._replace(heading=heading, answers=answers, advice="To let this run finish, raise --seconds.")
 
 
@@ -473,10 +474,12 @@ def summarize_slow_run(summary: Row, required: int | None, calm: Row, commands: 
     details = summary["violation"] if conclusion.outcome in FINDINGS else ()
     answers = list(map(omit_options, conclusion.answers))
     run = Result(conclusion.outcome.value, "", summary["messages"], details, [commands], conclusion.heading, answers)
-    if conclusion.outcome == Outcome.NOT_TESTED and summary["facts"]["chaos"]["ending"] == "writing":
-        limit = f"It was stopped at its time limit of {plural(seconds, 'second')}."
-        return run._replace(details=[limit], advice="To give the test with slow nodes more time, raise --pauses.")
-    return run
+    if summary["facts"]["chaos"]["ending"] != "writing":
+        return run
+    advice = "To give the test with slow nodes more time, raise --pauses."
+    if conclusion.outcome == Outcome.NOT_TESTED:
+        return run._replace(details=[f"It was stopped at its time limit of {plural(seconds, 'second')}."], advice=advice)
+    return run if answers == list(conclusion.answers) else run._replace(advice=advice)
 
 
 def check_slow_run(project: Project, result: Path, options: argparse.Namespace, *, has_other_services: bool) -> Result:
@@ -508,6 +511,15 @@ def combine_answers(calm: Answer, slow: Answer, *, has_calm_passed: bool) -> Ans
     return min(pair, key=lambda each: REPLY_RANKS.index(each.answer))
 
 
+def join_details(calm: Result, slow_details: list[str]) -> list[str]:
+    """Return the details of both runs, each under the name of its run. Those that support a failure come first."""
+    if not calm.details:
+        return slow_details
+    first = ["In the run without delays:", *calm.details]
+    second = ["In the test with slow nodes:", *slow_details]
+    return [*first, *second] if list_failures(calm.answers) else [*second, *first]
+
+
 def combine_runs(calm: Result, slow: Result | None) -> Result:
     """Return the one verdict that the feedback, the notes and the console give."""
     if slow is None:
@@ -522,7 +534,7 @@ def combine_runs(calm: Result, slow: Result | None) -> Result:
     if has_new_failure or (has_calm_passed and slow.outcome in FINDINGS):
         # The answers of the calm run may hide why the other one has not finished.
         reasons = [] if has_new_failure else [f"With slow nodes, {slow.answers[0].evidence}."]
-        details = [*calm.details, *reasons, *slow.details, SLOW_TEST]
+        details = join_details(calm, [*reasons, *slow.details, SLOW_TEST])
         both = both._replace(details=details, commands=[*calm.commands, *slow.commands])
         if has_calm_passed:
             heading = "The run without delays has passed, but the test with slow nodes has not"
@@ -567,11 +579,12 @@ def format_feedback(verdict: Result) -> str:
     failed = list_failures(verdict.answers)
     heading = [f"{verdict.heading}."] if verdict.heading else []
     start = [f"Outcome: {verdict.outcome}", *wrap_texts(heading), *format_answers(failed)]
-    end = format_answers(each for each in verdict.answers if each not in failed)
+    others = [each for each in verdict.answers if each not in failed]
+    wrong_format = [each for each in others if each.answer in FAILURES]
+    end = [*format_answers(wrong_format), *FORMAT_RULE.splitlines()] if wrong_format else []
+    end += format_answers(each for each in others if each not in wrong_format)
     if verdict.error and verdict.answers:
         end = ["The other questions were not tested, because there was no run."]
-    if any(each.question is Question.FORMAT and each.answer in FAILURES for each in verdict.answers):
-        end += FORMAT_RULE.splitlines()
     details = wrap_texts([verdict.error, *verdict.details])
     repetition = format_repetition(verdict.commands)
     room = max(MIN_DETAIL_LINES, FEEDBACK_LINES - len(start) - len(end) - len(repetition))

@@ -1,5 +1,6 @@
 """examples/check_projects.py gives `no-mistake` only with evidence that the run was complete, and one verdict on both runs."""
 
+import re
 import runpy
 import subprocess
 import sys
@@ -206,9 +207,10 @@ def test_a_correct_lock_is_credited_although_messages_are_missing(tmp_path):
 def test_the_feedback_has_the_failures_of_both_runs_and_both_commands(tmp_path):
     calm = summarize(FINISHED, required=30, broken_rules={"order": "a round is not sorted"})
     slow = summarize_slow(LOCKED._replace(two_writers="b wrote too"))
-    _, feedback = write_feedback(tmp_path, calm._replace(commands=["votesync verify"]), slow)
+    _, feedback = write_feedback(tmp_path, calm._replace(details=["Line 3."], commands=["votesync verify"]), slow)
     assert "Earliest time first? No: a round is not sorted." in feedback
     assert "One writer at a time? Probably not: with slow nodes, b wrote too." in feedback
+    assert "In the run without delays:\nLine 3.\nIn the test with slow nodes:\n" in feedback
     assert "has passed" not in feedback
     assert feedback.endswith("  votesync verify\n  votesync chaos\n")
 
@@ -224,12 +226,13 @@ def test_the_feedback_has_the_failures_of_both_runs_and_both_commands(tmp_path):
 def test_neither_the_student_nor_the_teacher_is_told_to_change_an_option_of_chaos(tmp_path, chaos):
     cells, feedback = write_feedback(tmp_path, summarize(FINISHED, required=30), summarize_slow(chaos))
     assert "--" not in feedback
-    assert "--" not in cells["notes"].replace("--pauses", "")
+    assert re.findall(r"--\w+", cells["notes"]) == (["--pauses"] if chaos.ending == "writing" else [])
 
 
 def test_a_wrong_format_is_shown_the_right_one(tmp_path):
     _, feedback = write_feedback(tmp_path, summarize(FINISHED, required=30, format_differences=["line 3 is empty"]))
     example = "Mensagem: client 2 time: 1797553545915993 - message: 1"
+    assert feedback.splitlines()[2] == "Assignment's format? No: line 3 is empty."
     assert example in feedback
     assert example in (ROOT / "docs/guides/teaching.md").read_text("utf-8")
 
