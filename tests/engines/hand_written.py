@@ -512,9 +512,9 @@ def test_an_ordinary_user_catches_two_writers_and_a_killed_test_leaves_no_contai
     shutil.copy(ROOT / "tests/support/lone_writer.py", project.directory / "node.py")
     project.cli(*UP)
     nodes = list_container_ids(project)
-    assert "opened the file for writing too" in project.cli("chaos", "--kinds", "slow", code=3).stdout
-    until(lambda: list_container_ids(project) == nodes, "the first holder of the lease is removed")
+    assert "came to write too" in project.cli("chaos", "--kinds", "slow", code=3).stdout
+    until(lambda: list_container_ids(project) == nodes, "the first tracer is removed")
     with project.begin("chaos", "--kinds", "slow") as process:
         next(line for line in process.stderr if "hold a write" in line)
         process.kill()
-    until(lambda: list_container_ids(project) == nodes, "the second holder of the lease is removed")
+    until(lambda: list_container_ids(project) == nodes, "the second tracer is removed")

@@ -1,4 +1,4 @@
-"""Runs `chaos --kinds slow --fresh` once on each project here: python -m tests.projects [NAME ...]
+"""Runs `chaos --kinds slow` once on each project here: python -m tests.projects [NAME ...]
 
 It needs Docker with Compose. The exit code is 1 unless each correct project passes and each wrong one is caught.
 """
@@ -9,8 +9,8 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import time
 from concurrent.futures import ThreadPoolExecutor
-from datetime import datetime
 from pathlib import Path
 
 from tests.e2e.docker.docker_cluster import list_tags, remove_tags, wipe
@@ -19,12 +19,11 @@ from tests.support.cli import python
 HERE = Path(__file__).parent
 
 
-def read_first_start(name):
-    """Return the Unix time at which the first container of a project started."""
-    listing = ["docker", "ps", "--all", "--quiet", "--filter", f"label=com.docker.compose.project={name}"]
-    containers = subprocess.check_output(listing, text=True).split()
-    starts = subprocess.check_output(["docker", "inspect", "--format", "{{.State.StartedAt}}", *containers], text=True)
-    return min(datetime.fromisoformat(start).timestamp() for start in starts.split())
+def read_first_start(name, since):
+    """Return the Unix time at which the first container of a project started. The test has removed the containers since."""
+    filters = [f"label=com.docker.compose.project={name}", "label=com.docker.compose.oneoff=False", "event=start"]
+    command = ["docker", "events", f"--since={since}", f"--until={time.time()}", *(f"--filter={each}" for each in filters)]
+    return min(map(int, subprocess.check_output([*command, "--format={{.TimeNano}}"], text=True).split()), default=since * 1e9) / 1e9
 
 
 def run_project(project):
@@ -33,12 +32,13 @@ def run_project(project):
     with tempfile.TemporaryDirectory() as parent:
         directory = shutil.copytree(HERE / project, Path(parent, name))
         try:
-            words = ["chaos", "--kinds", "slow", "--fresh", "--json"]
+            words = ["chaos", "--kinds", "slow", "--json"]
+            began = time.time()
             done = python("-m", "votesync_cli", *words, code=None, cwd=directory, timeout=900)
             if not done.stdout:
                 print(f"{project}: no verdict\n{done.stderr}", flush=True)
                 return False
-            started = read_first_start(name)
+            started = read_first_start(name, began)
         finally:
             wipe(name)
             remove_tags(*list_tags(f"{name}*"))

@@ -25,7 +25,6 @@ from tests.support.cli import python
 HERE = Path(__file__).parent
 MINIMUM = 0.65  # of the wrong runs
 BLAMES = ("mistake", "possible-mistake", "stuck")
-OPEN_BEFORE_THEIR_TURN = ("correct_flock", "correct_round_open_before_turn")  # so "Possible mistake" is expected
 
 
 class Run(NamedTuple):
@@ -98,7 +97,6 @@ def main():
     caught, wrong = summarize_runs(runs, "wrong")
     summarize_runs(runs, "correct")
     blamed = {(run.solution, run.outcome) for run in runs if run.solution.startswith("correct") and run.outcome in BLAMES}
-    blamed -= {(solution, "possible-mistake") for solution in OPEN_BEFORE_THEIR_TURN}
     return 1 if blamed or (caught < MINIMUM * wrong and options.kinds == "slow" and not options.calm) else 0
 
 

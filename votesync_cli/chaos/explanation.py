@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.advice import format_command, format_fresh_chaos
+from votesync_cli.advice import format_command, format_command_line, format_fresh_chaos
 from votesync_cli.chaos.run import ChaosRun
 from votesync_cli.evidence.reading.missing_file import describe_other_files
 from votesync_cli.result import FileContent, PagePart, Quote
@@ -34,7 +34,7 @@ def show_violation(run: ChaosRun, report: Report, evidence: Evidence, file: File
     if report.is_empty and (other_files := describe_other_files(run.project)):
         yield other_files
     if run.writers_lines:
-        yield "When two nodes opened the file at once, their last lines were:"
+        yield "The last steps of the two nodes were:"
         yield Quote(tuple(run.writers_lines))
 
 
@@ -102,7 +102,7 @@ def _quote_round(file: Path, line: int) -> Quote:
     return Quote(tuple(rows))
 
 
-def advise_next_step(run: ChaosRun, facts: ChaosFacts, outcome: Outcome, options: str) -> Iterator[PagePart]:
+def advise_next_step(run: ChaosRun, facts: ChaosFacts, outcome: Outcome, options: str, *, is_fresh: bool) -> Iterator[PagePart]:
     """Yield what follows the outcome. Unless that is a pass, it ends with the command that has these `options`."""
     if outcome is Outcome.NO_MISTAKE:
         if facts.has_repeated_clients:
@@ -118,4 +118,9 @@ def advise_next_step(run: ChaosRun, facts: ChaosFacts, outcome: Outcome, options
     if facts.has_awaited_download:
         yield "With --fresh, the nodes start only after any download."
     yield f"To repeat the same {run.noun}s:"
-    yield FileContent(f"  {format_fresh_chaos(options)}")
+    if is_fresh or not (facts.has_started_nodes or (facts.delays_writes and run.project.declared_file)):
+        yield FileContent(f"  {format_fresh_chaos(options)}")
+        return
+    if not facts.has_started_nodes:  # --fresh would empty a file that the nodes may need
+        yield FileContent(f"  {format_command_line('down')}")
+    yield FileContent(f"  {format_command_line(f'chaos {options}')}")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import errno
 import json
+import re
 from importlib.resources import files
 from typing import Any, Literal
 
@@ -19,6 +20,11 @@ _REFUSAL = (
 )
 
 
+def shows_one_waiter(kernel: str) -> bool:
+    """Return whether this release of Linux lists only the first process that waits for a lease (fixed by b8da9b10e26c)."""
+    return (5, 0) <= tuple(map(int, re.findall(r"\d+", kernel)[:2])) <= (5, 12)
+
+
 class Lease:
     """A lease on the file, whose holder starts with the first request. Once it has a `problem`, it holds nobody any more."""
 
@@ -27,6 +33,7 @@ class Lease:
         self.waiting: list[list[int]] = []  # the ID of each process that waits, with those of its ancestors
         self.is_ineffective = False  # so the writes that it has delayed were not tested either
         self.was_held = False
+        self.kernel = ""  # the release of the holder's Linux
         self.size: int | None = None  # of the file, while the lease is held
         self._cleanup = contextlib.ExitStack()
         self._engine = engine
@@ -72,6 +79,7 @@ class Lease:
             self.is_ineffective = True
         if self.problem:
             self.close()
+        self.kernel = answer.get("kernel", self.kernel)
         self.size = answer.get("size")
         self.was_held |= bool(self.size)
         self.waiting = [] if self.problem else answer.get("waiting", [])

@@ -81,7 +81,7 @@ def answer_requests(file: Path) -> None:
             os.close(descriptor)  # a node has removed the empty file, to create its own
             descriptor = None
         answer = {} if descriptor is None else {"size": file.stat().st_size, "waiting": list_waiting_processes()}
-        os.write(1, json.dumps(answer).encode() + b"\n")
+        os.write(1, json.dumps(answer | {"kernel": os.uname().release}).encode() + b"\n")
 
 
 if __name__ == "__main__":

@@ -105,7 +105,7 @@ class ChaosRun:
     outcomes: list[FaultRecord] = field(default_factory=list)
     unexpected_exits: dict[str, str] = field(default_factory=dict)
     start_errors: dict[str, str] = field(default_factory=dict)
-    writers_lines: Sequence[tuple[str, str]] = ()  # the name and a line, of two nodes that opened the file at once
+    writers_lines: Sequence[tuple[str, str]] = ()  # the last steps of the two nodes of a finding: time and node, and what
     _running_clients: set[str] = field(default_factory=set)
     _pids: dict[str, int | None] = field(default_factory=dict)  # by service
     _lagging_clients: Sequence[str] = ()

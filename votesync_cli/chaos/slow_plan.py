@@ -12,7 +12,7 @@ from random import Random
 from typing import Literal, NamedTuple
 
 SLOW_KIND = "slow"
-FEW_WRITES = 24  # which a fresh run holds before it follows the plan
+_FEW_WRITES = 24  # which a test that starts the nodes holds before it follows the plan
 _FIRST_WRITE_S = 2.0
 _BRIEF_WRITE_S = 0.05
 _LONG_S = 6.0  # outlasts a timeout of five seconds
@@ -41,7 +41,7 @@ class Delay:
 
 
 class Write(NamedTuple):
-    """The index of a node that opens the file, and how many messages its round has so far."""
+    """The index of a node that is about to write, and how many messages its round has so far."""
 
     node: int
     place: int
@@ -67,26 +67,34 @@ def draw_delays(seed: int, nodes: int) -> list[Delay]:
     return delays
 
 
-def choose_first_hold(count: int, nodes: int) -> float:
-    """Return for how long a fresh run holds a write that follows `count` others.
-
-    Long holds make all nodes queue up, which hides a mistake that needs an idle node. So later ones have brief ones between.
-    """
-    if count == 2 * nodes:
-        return _LONG_S
-    return _FIRST_WRITE_S if count < nodes or count % (nodes + 1) == nodes - 1 else _BRIEF_WRITE_S
-
-
 @dataclass(slots=True)
 class SlowPlan:
-    """The planned delays that are `pending`, and the `writes` that were delayed."""
+    """The planned delays that are `pending`, and the `writes` that were held, which the caller adds once they are done."""
 
     nodes: int
     pending: Sequence[Delay]
+    starts_nodes: bool = False
     writes: list[Write] = field(default_factory=list)
     _has_begun: bool = False
     _messages_at_planned: int = 0  # how many were written before the last planned delay
     _messages_at_delay: int = 0  # and before the last delay of any kind
+
+    def holds_every_write(self, messages: int, *, has_rounds: bool) -> bool:
+        """Return whether the planned delays still have to wait. Their pauses would let the first few writes pass untested."""
+        few = self.nodes if has_rounds else _FEW_WRITES  # the plan is made for rounds
+        return self.starts_nodes and not self._has_begun and len(self.writes) < few and not self._misses_writes(messages)
+
+    def choose_first_hold(self, write: Write, messages: int) -> Delay:
+        """Return the delay of one of the first few writes.
+
+        Long holds make all nodes queue up, which hides a mistake that needs an idle node. So brief holds come between
+        the later ones.
+        """
+        self._messages_at_planned = self._messages_at_delay = messages
+        count = len(self.writes)
+        is_long = count < self.nodes or count % (self.nodes + 1) == self.nodes - 1
+        seconds = _FIRST_WRITE_S if is_long else _BRIEF_WRITE_S
+        return Delay("write", "one", _LONG_S if count == 2 * self.nodes else seconds, write.node)
 
     def choose_delay(self, write: Write | None, messages: int, quiet_seconds: float) -> Delay | None:
         """Return the delay that begins now, if any. `write` is the one that waits, and the run has written `messages`."""
@@ -102,8 +110,6 @@ class SlowPlan:
         else:
             return None
         self._messages_at_delay = messages
-        if write and delay.kind == "write":
-            self.writes.append(write)
         return delay
 
     def _find_due_delay(self, write: Write | None, messages: int, quiet_seconds: float) -> Delay | None:

@@ -1,69 +1,82 @@
-"""Runs `chaos --kinds slow`: holds one node inside its `open` of the file, and sees whether a second one opens it too.
-
-The idea of aiming a delay at the shared operation is from TSVD (Li and others, SOSP 2019).
-"""
+"""Drives `chaos --kinds slow`: gives `SlowTest` the events of the tracer or the lease, and does what that returns."""
 
 from __future__ import annotations
 
 import contextlib
-from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Sequence
+import threading
+from collections import Counter, deque
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
-from itertools import takewhile
-from typing import NamedTuple
+from functools import partial
 
 from node_runtime.client.history import now_mono
+from votesync_cli.advice import format_command
+from votesync_cli.chaos.accesses import Arrived, Done, LostUpdate, Observer
 from votesync_cli.chaos.lease import Lease
+from votesync_cli.chaos.lease_observer import LeaseObserver
 from votesync_cli.chaos.plan import PlannedFault
-from votesync_cli.chaos.run import ActiveFault, ChaosRun
-from votesync_cli.chaos.slow_plan import SLOW_KIND, SlowPlan, Write
-from votesync_cli.cluster.engines.context import last_lines
-from votesync_cli.cluster.engines.polling import poll_for
-from votesync_cli.cluster.project.project_files import make_directory
+from votesync_cli.chaos.run import ActiveFault, ChaosRun, list_known_clients
+from votesync_cli.chaos.slow_findings import describe_finding, list_involved_nodes, list_last_steps
+from votesync_cli.chaos.slow_gaps import Coverage, list_gaps
+from votesync_cli.chaos.slow_machine import BeginDelay, EndDelay, Progress, SlowTest, TwoWriters
+from votesync_cli.chaos.slow_plan import SLOW_KIND, SlowPlan, draw_delays
+from votesync_cli.chaos.tracer import Tracer
+from votesync_cli.cluster.engines.base import LogLine
+from votesync_cli.cluster.engines.polling import query_in_parallel
+from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory
 from votesync_cli.cluster.project.services import Service
-from votesync_cli.escapes import escape_codes
-from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS
-from votesync_cli.result import PagePart, plural
-from votesync_cli.sections.reader import CriticalSection
+from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.errors import CommandFailed, VotesyncError
+from votesync_cli.evidence.reading.stall import STALL_SECONDS
+from votesync_cli.progress import print_note
+from votesync_cli.result import PagePart
+from votesync_cli.system import treat_termination_as_interrupt
 from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.findings import join_names, printable_text
 from votesync_cli.verify.run_facts import ChaosFacts, Ending, FileFacts, summarize_file
 from votesync_cli.verify.verdict import Report
 
 _POLL_S = 0.01
 _CHECK_INTERVAL_S = 1.0  # between two checks of the services and the file
-_HEAD_START_S = 3.0  # in which a second writer can write before the first one
-_AFTERMATH_S = 1.0  # after a delay, in which the nodes catch up
-_QUOTED_LINES = 4  # of each of two writers
-
-
-class TwoWriters(NamedTuple):
-    """Two nodes were inside their `open` at this Unix time. `text` is a clause with their names and the delay."""
-
-    seen_at: float
-    text: str
-
-    def is_confirmed_by(self, sections: Iterable[CriticalSection]) -> bool:
-        """Return whether two nodes were then between their ENTER and their LEAVE."""
-        return len({section.node for section in sections if section.start < self.seen_at * 1e6 < section.end}) > 1
+_LIST_INTERVAL_S = 0.1  # between two lists of the containers while they are being created
+_UNSEEN_CHANGES = 3  # of the file without a traced write; a program may be quicker than the tracer once or twice
+_KEPT_LINES = 200  # that a node has printed; it goes on printing after a finding
+_EMPTY_FILE_HINT = "The nodes have to be able to start with an empty file."
 
 
 @dataclass(kw_only=True)
 class SlowRun(ChaosRun):
-    """A run of at most `seconds`, whose `plan` grows with each delay. `check_run` checks the file with all the evidence."""
+    """A run of at most `seconds`, whose `plan` grows with each delay. `check_run` checks the file with all the evidence.
+
+    With `starts_nodes`, it begins inside `watch_start`, on a thread. That thread alone uses the run until it has ended.
+    """
 
     stop_grace = 1.0  # most clients of students ignore SIGTERM
     may_repeat_clients = False
-    delays: SlowPlan
-    lease: Lease
+    seed: int
     check_run: Callable[[], Report]
-    two_writers: TwoWriters | None = None
+    starts_nodes: bool = False
+    _test: SlowTest = field(init=False)
+    _observer: Observer = field(init=False)
+    _tracer: Tracer | None = None
+    _lease: Lease | None = None  # if there is no tracer, or that has a problem
+    _worker: Future[None] | None = None
+    _has_started: threading.Event = field(default_factory=threading.Event)
+    _is_cancelled: threading.Event = field(default_factory=threading.Event)
+    _delay: PlannedFault | None = None
+    _finding_text: str = ""
     _has_finding: bool = False
-    _is_cancelled: bool = False  # by another thread
-    _has_file_changed: bool = False  # while writes could be held
-    _has_awaited_download: bool = False  # of the holder's image, while the nodes ran
+    _has_awaited_download: bool = False  # of the helper's image, while the nodes ran
+    _earlier_entries: int = 0
     _checked_at: float = 0.0
+    _listed_at: float = 0.0
     _checked_signs: set[str] = field(default_factory=set)
+    _written_at: dict[str, float] = field(default_factory=dict)  # by service
+
+    def __post_init__(self) -> None:
+        ChaosRun.__post_init__(self)
+        plan = SlowPlan(len(self.nodes), draw_delays(self.seed, len(self.nodes)), self.starts_nodes)
+        self._test = SlowTest([node.name for node in self.nodes], plan, self.seconds)
 
     @property
     def nodes(self) -> Sequence[Service]:
@@ -80,6 +93,11 @@ class SlowRun(ChaosRun):
         """The word for one of its faults."""
         return "delay"
 
+    @property
+    def has_read_before_write(self) -> bool:
+        """Whether a node has read the file before any has written it."""
+        return self._test.history.has_read_before_write
+
     def describe_plan(self, seed: int) -> Iterator[PagePart]:
         """Yield one sentence, since the times of the delays are not known yet."""
         yield self._summarize_plan(seed)
@@ -95,8 +113,34 @@ class SlowRun(ChaosRun):
                 self._save_schedule()
         self.seconds = round(self.read_time() - self.started_at, 1)  # it may end early
 
+    @contextlib.contextmanager
+    def watch_start(self, *, creates_file: bool) -> Iterator[None]:
+        """Test while the block starts the services. `execute` waits for the rest of the test."""
+        make_directory(self.record)
+        if creates_file:
+            with suppress_and_log(OSError):  # it exists, or only a node can create it
+                self.project.output.touch(exist_ok=False)
+                self.project.output.chmod(0o666)  # the nodes may run as any user
+                chown_to_invoking_user(self.project.output)
+        with treat_termination_as_interrupt(), contextlib.ExitStack() as on_failure:
+            self._open_observer()
+            self._worker = ThreadPoolExecutor(1).submit(self._run_test)
+            on_failure.callback(self._mention_empty_file)
+            on_failure.callback(self.cancel)
+            yield
+            on_failure.pop_all()
+        self._has_started.set()
+
+    def cancel(self) -> None:
+        """End the thread, which lets all nodes go on."""
+        self._is_cancelled.set()
+        if self._worker:
+            self._worker.exception()
+
     def wait_for_round(self, limit: float) -> Ending:
-        """After a finding, wait only until the delayed node has had time to write."""
+        """Wait as after other faults, but only briefly after a finding. A file of another format has no rounds to wait for."""
+        if self.starts_nodes and self.growth.sizes[-1] and not self.growth.count_messages():
+            return self._describe_ending()
         if not (self._has_finding and self.growth.has_ended_round(self.growth.times[0])):
             return super().wait_for_round(limit)
         ending = super().wait_for_round(min(limit, STALL_SECONDS))
@@ -105,129 +149,148 @@ class SlowRun(ChaosRun):
 
     def prove_two_writers(self, file: FileFacts, evidence: Evidence) -> str:
         """Return the two writers as a failure if the printed sections confirm them, and the file shows no mistake."""
+        finding = self._test.finding
         sections = evidence.sections.sections if evidence.sections else ()
-        if self.two_writers and self.two_writers.is_confirmed_by(sections) and not file.broken_rules:
-            return f"{self.two_writers.text}, and both had printed ENTER"
+        if isinstance(finding, TwoWriters) and finding.is_confirmed_by(sections) and not file.broken_rules:
+            return f"both nodes had printed ENTER: {self._finding_text}"
         return ""
 
     def gather_facts(self, file: FileFacts, ending: Ending, under_load: int) -> ChaosFacts:
         """Add the writes that were tested, and what was left out."""
-        writes = [] if self.lease.is_ineffective else self.delays.writes
-        writers = {write.node for write in writes}
-        others = [node.display_name for index, node in enumerate(self.nodes) if index not in writers]
-        gaps = []
-        if self.lease.problem or not (writes or self.two_writers):
-            gaps.append(f"{'Later writes' if writes else 'Writes'} were not tested. {self._explain_untested_writes()}")
-        elif others and not self.two_writers:
-            gaps.append(f"No write of {join_names(others)} was tested.")
-        if reasons := [outcome.skipped for outcome in self.outcomes if outcome.skipped]:
-            gaps.append(f"{plural(len(reasons), 'pause')} failed: {reasons[0]}")
-        if count := self.delays.count_long_delays():
-            remedy = (
-                "raise --for"
-                if ending == "writing"
-                else f"let the {'clients send' if self.project.clients else 'nodes write'} more"
-            )
-            gaps.append(f"The test ended before {count} of its longer delays. To get those too, {remedy}.")
+        test = self._test
+        has_changed = len(self.growth.sizes) > 1
+        coverage = Coverage(test, self._tracer, self._lease, self._has_awaited_download, has_changed, self._name_nodes())
+        tested = coverage.count_tested_writes()
+        writes = Counter[str]()
+        for node, count in test.turns.items():
+            writes[node.partition("#")[0]] += count
         facts = super().gather_facts(file, ending, under_load)
         return facts._replace(
             tested=self._count_tested_faults(),
             minimum=1,
             delays_writes=True,
             required_delays=len(self.nodes),
-            tested_writes=len(writes),
-            tested_writers=len(writers),
-            writes_by_node=dict(Counter(self.nodes[write.node].name.partition("#")[0] for write in writes)),
-            gaps=gaps,
-            has_awaited_download=self._has_awaited_download and not (writes or self.two_writers or self.lease.problem),
-            two_writers=self.two_writers.text if self.two_writers else "",
+            tested_writes=tested.total(),
+            tested_writers=len(tested),
+            writes_by_node=dict(writes),
+            last_write_by_node={} if self._lease else self._written_at,
+            gaps=list(list_gaps(coverage, self.project, self.outcomes, ending)),
+            has_awaited_download=self._has_awaited_download and not (tested or test.finding or self._observer.problem),
+            two_writers=self._finding_text,
+            is_traced=not self._lease,
+            is_lost_update=isinstance(test.finding, LostUpdate),
+            has_started_nodes=self.starts_nodes,
         )
 
-    def _explain_untested_writes(self) -> str:
-        """Return why no write was held, and the remedy if one is known."""
-        if self.lease.problem:
-            return self.lease.problem
-        if self._has_awaited_download and (self.lease.was_held or not self._has_file_changed):
-            return f"The test began only after the download of the image {self.project.python_image}. Add --fresh."
-        if not self._has_file_changed:
-            return "The file did not grow during the test."
-        if self.lease.was_held and any(fault.kind == SLOW_KIND for fault in self.plan):
-            return "The opens that were held may only have set the file up. Let each node open it for several writes."
-        if self.lease.was_held:
-            return "The test ended before it could hold one."
-        reason = "The file seems to stay open, and a write can be held only while a node opens it."
-        if self.project.node_kind.is_built_in:
-            return reason
-        return f"{reason} If your nodes keep it open, let them open it for each write, and close it afterwards."
+    # --- the loop ---
 
     def _inject_all(self) -> None:
-        self.started_at = self.read_time()
+        if self._worker is None:
+            self._has_started.set()
+            self._open_observer()
+            self._run_test()
+            return
+        try:
+            self._worker.result()
+        finally:
+            self.cancel()
+        if self._may_need_content():
+            raise CommandFailed(
+                f"Before the first write, {'; '.join(self.unexpected_exits.values())}.",
+                f"See {format_command('tail --no-follow')}. {_EMPTY_FILE_HINT}",
+            )
+
+    def _open_observer(self) -> None:
+        """Trace the user's containers, or else take a lease. Two built-in nodes may well repeat the same write at once."""
         containers = self.engine.containers
-        self._has_awaited_download = bool(containers and not containers.has_image(self.project.python_image))
-        with contextlib.closing(self.lease):
-            self.lease.send_request("take")
-            self._inject_delays(self.seconds)
-        self._has_file_changed = len(self.growth.sizes) > 1
+        has_image = not containers or containers.has_image(self.project.python_image)
+        self._has_awaited_download = not (has_image or self.starts_nodes)
+        if containers and not self.project.node_kind.is_built_in:
+            self._observer = self._tracer = Tracer(containers, self.project, self.seed)
+        if not self._tracer or self._tracer.problem:
+            self._take_lease()
+
+    def _take_lease(self) -> None:
+        self._lease = Lease(self.engine, self.project)
+        self._observer = observer = LeaseObserver(self._lease, self.project.output, self)
+        if not self._has_started.is_set() and self.project.output.exists():
+            observer.wait_for_lease()
+
+    def _run_test(self) -> None:
+        self.started_at = self.read_time()
+        self._earlier_entries = self.growth.count_entries()
+        try:
+            while not (self._test.is_over or self._is_cancelled.is_set()):
+                self._update_observer()
+                events = self._observer.read_events(_POLL_S)
+                for event in (self._observe_progress(), *events):
+                    self._handle_event(event)
+        finally:
+            self._observer.close()
+            self._end_delay()
+        if finding := self._test.finding:
+            self._has_finding = True
+            printed = {node: self._read_printed_lines(node) for node in list_involved_nodes(finding)}
+            self._finding_text = describe_finding(finding, self._name_nodes(), self.injected)
+            self.writers_lines = list_last_steps(finding, self._test.history, printed, self._name_nodes())
+        self.print_news()
         self._check_services()
 
-    def _poll(self, seconds: float) -> Iterator[None]:
-        return takewhile(lambda _: not self._is_cancelled, poll_for(seconds, _POLL_S))
+    def _handle_event(self, event: Arrived | Done | Progress) -> None:
+        if isinstance(event, Done) and event.operation not in (None, "read"):
+            self._written_at[event.node.partition("#")[0]] = self.read_time()
+            self.print_news()
+            self.growth.note_size(None, self.read_time())  # a rewritten value may look as before
+        for action in self._test.handle_event(self.read_time(), event):
+            if isinstance(action, BeginDelay):
+                self._begin_delay(action)
+            elif isinstance(action, EndDelay):
+                self._end_delay()
+            else:
+                self._observer.release_call(action.call)
 
-    def _inject_delays(self, limit: float) -> None:
-        """Delay one node at a time. The file has to grow before each delay, so emptying it at the start is no write."""
-        growth = self.growth
-        earlier_messages = growth.count_entries()
-        resumed_at = growth.times[0]
-        deadline = self.read_time() + limit
-        for _ in self._poll(limit):
-            self._look_for_finding()
-            if self._has_finding or self.start_errors:
-                return
-            waiting = self._list_waiting_nodes()
-            messages = growth.count_entries()
-            earlier_messages = min(earlier_messages, messages)  # a program may empty the file
-            messages -= earlier_messages
-            quiet_seconds = self.read_time() - max(resumed_at, growth.times[-1])
-            has_grown = growth.times[-1] > resumed_at and growth.sizes[-1] > 0
-            if (has_grown and self.delays.has_covered_enough(messages)) or self._has_file_stopped(quiet_seconds):
-                return
-            if waiting[1:] and self.outcomes:  # the previous delay has brought them together
-                resumed_at = self._delay_write(waiting[0], _POLL_S)
-                continue
-            write = Write(waiting[0], growth.count_open_messages()) if waiting else None
-            delay = self.delays.choose_delay(write, messages, quiet_seconds) if has_grown else None
-            if delay:
-                seconds = round(max(_POLL_S, min(delay.lasts, deadline - self.read_time())), 2)
-                if delay.kind == "write":
-                    resumed_at = self._delay_write(waiting[0], seconds)
-                else:
-                    resumed_at = self._pause(delay.node, seconds)
-            elif self.lease.waiting:
-                self.lease.send_request("take")
+    def _update_observer(self) -> None:
+        """Tell the tracer of new containers. Change to the lease if the tracer has failed, or does not see the writes."""
+        tracer = self._tracer
+        if self._lease or not (tracer and self.engine.containers):
+            return
+        if len(self.growth.sizes) > _UNSEEN_CHANGES + 1 and not self._written_at:
+            tracer.give_up("the file changes without a call that the tracer sees")
+        if tracer.problem:
+            for call in self._test.list_open_calls():
+                self._handle_event(Done(call.call, call.node, None, call.at))
+            self._take_lease()
+        elif self.read_time() > self._listed_at + (_CHECK_INTERVAL_S if self._has_started.is_set() else _LIST_INTERVAL_S):
+            replicas = {node.name for node in self.nodes}
+            names = self.engine.containers.name_containers(self.project)
+            tracer.follow_containers(
+                {key: name if name in replicas else name.removesuffix("#1") for key, name in names.items()}
+            )
+            self._listed_at = self.read_time()
 
-    def _list_waiting_nodes(self) -> Sequence[int]:
-        """Return the indexes of the nodes that wait to open the file, the earliest first. Also measure the file."""
-        self.lease.send_request("look")
+    def _observe_progress(self) -> Progress:
+        is_starting = not self._has_started.is_set()
         self.print_news()
-        if any(set(family).isdisjoint(self._pids.values()) for family in self.lease.waiting):
-            self._check_services()  # a node may have started since the last check
-        indexes = {self._pids.get(node.name): index for index, node in enumerate(self.nodes)}
-        return list(dict.fromkeys(indexes[pid] for family in self.lease.waiting for pid in family if pid in indexes))
-
-    def _has_file_stopped(self, quiet_seconds: float) -> bool:
-        if self.have_nodes_ended:
-            return True
-        if self.have_clients_ended:  # the nodes may still have messages, if the clients wait for no answers
-            return quiet_seconds > STALL_SECONDS
-        return quiet_seconds > IDLE_SECONDS and self.growth.sizes[-1] > 0
-
-    def _look_for_finding(self) -> None:
-        """Check the services and the file, unless that has just been done."""
         if not self._has_finding and self.read_time() > self._checked_at + _CHECK_INTERVAL_S:
             self._check_services()
             self.engine.fetch_files(self.project)
-            self._has_finding = bool(self.unexpected_exits) or self._has_file_finding()
+            self._has_finding = bool(self.unexpected_exits or self.start_errors) or self._has_file_finding()
             self._checked_at = self.read_time()
+        growth = self.growth
+        entries = growth.count_entries()
+        self._earlier_entries = min(self._earlier_entries, entries)  # a program may empty the file
+        has_rounds = bool(growth.count_messages())
+        is_untouched = self.starts_nodes and len(growth.sizes) == 1 and not self._written_at
+        return Progress(
+            messages=entries - self._earlier_entries,
+            place=growth.count_open_messages() if has_rounds else 0,
+            has_rounds=has_rounds,
+            changed_at=None if is_untouched or not growth.sizes[-1] else growth.times[-1],
+            is_starting=is_starting,
+            have_nodes_ended=self.have_nodes_ended,
+            have_clients_ended=self.have_clients_ended,
+            has_other_finding=self._has_finding,
+        )
 
     def _has_file_finding(self) -> bool:
         """Check the file alone, which is quick. The other evidence may explain what that finds, such as a client's restart."""
@@ -239,75 +302,77 @@ class SlowRun(ChaosRun):
         self._checked_signs |= signs
         return bool(_list_signs(self.check_run()))
 
-    def _add_fault(self, kind: str, node: int, seconds: float) -> PlannedFault:
-        fault = PlannedFault(len(self.plan) + 1, round(self.read_time() - self.started_at, 2), seconds, kind, "one", (node,), 0)
+    def _begin_delay(self, delay: BeginDelay) -> None:
+        indexes = tuple(index for index, node in enumerate(self.nodes) if node.name == delay.node)
+        kind = "pause" if delay.kind == "pause" else SLOW_KIND
+        now = self.read_time()
+        fault = PlannedFault(len(self.plan) + 1, round(now - self.started_at, 2), delay.seconds, kind, "one", indexes, 0)
         self.plan = (*self.plan, fault)
-        return fault
+        self._delay = fault
+        if kind == "pause":
+            self._begin(fault)
+            return
+        title = f"hold a {delay.kind} of {self._name_nodes().get(delay.node, delay.node)}"
+        self._active[fault.number] = ActiveFault(tuple(self.nodes[index] for index in indexes), now, now_mono(), title)
+        self._print_fault(now, f"{title}, for up to {delay.seconds:g} s")
 
-    def _pause(self, node: int, seconds: float, *, ends_at_write: bool = False) -> float:
-        """Pause a node while all others may write. Return the time from which it could go on."""
-        size = self.growth.sizes[-1]
-        fault = self._add_fault("pause", node, seconds)
-        self._begin(fault)
-        self.lease.send_request("free")
-        for _ in self._poll(seconds):
-            self.print_news()
-            if ends_at_write and self.growth.sizes[-1] != size:
-                break
-        self.lease.send_request("take")
-        resumed_at = self.read_time()
-        self._end(fault)
-        return resumed_at
+    def _end_delay(self) -> None:
+        if self._delay:
+            self._end(self._delay)
+        self._delay = None
 
-    def _delay_write(self, node: int, seconds: float) -> float:
-        """Hold a node inside its `open` for so long, or until another node comes. Return the time from which it could go on."""
-        fault = self._add_fault(SLOW_KIND, node, seconds)
-        first = self.nodes[node]
-        active = ActiveFault((first,), self.read_time(), now_mono(), f"hold a write of {first.display_name}")
-        self._active[fault.number] = active
-        self._print_fault(active.begun, f"{active.title}, for up to {seconds:g} s")
-        for _ in self._poll(seconds):
-            waiting = self._list_waiting_nodes()
-            if node not in waiting or waiting[1:]:
-                break
-        now = self.read_time()
-        self._record_end(fault.number)
-        if node not in waiting or not waiting[1:]:
-            self.lease.send_request("take")
-            return now
-        other = next(index for index in waiting if index != node)
-        second = self.nodes[other]
-        text = self._describe_two_writers(first, second)
-        lines = [*self._quote_output(first), *self._quote_output(second)]  # both are still held
-        resumed_at, are_writers = self._confirm_writers(node, other)
-        if are_writers:
-            self.two_writers = TwoWriters(now, text)
-            self.writers_lines = lines
-            self._has_finding = True
-        return resumed_at
+    # --- what the lease needs ---
 
-    def _confirm_writers(self, first: int, second: int) -> tuple[float, bool]:
-        """Let the second of two waiting nodes go first. Return when the first could go on, and whether both were writing."""
-        now = self.read_time()
-        size = self.growth.sizes[-1]
-        resumed_at = self._pause(first, _HEAD_START_S, ends_at_write=True)  # the file then shows a wrong order too
-        return resumed_at, self.growth.find_size(now) == size  # otherwise the second has just started, and emptied the file
+    def find_node(self, family: Collection[int]) -> str:
+        """Implement `NodeControl.find_node`."""
+        if set(family).isdisjoint(self._pids.values()):
+            self._check_services()  # a node may have started since the last check
+        return next((name for name, pid in self._pids.items() if pid in family), "")
 
-    def _describe_two_writers(self, first: Service, second: Service) -> str:
-        """Return a clause with the write that has just been held, or with a longer delay that has brought them together."""
-        hold = self.outcomes[-1]
-        recent = [fault for fault in self.injected if fault.ended > hold.begun - _AFTERMATH_S]
-        longest = max(recent, key=lambda fault: fault.ended - fault.begun)
-        length = f"{max(_POLL_S, longest.ended - longest.begun):.2f} s"
-        arrival = f"{second.display_name} opened the file for writing too"
-        if longest is hold:
-            return f"while a write of {first.display_name} was delayed by {length}, {arrival}"
-        return f"just after a delay of {length} ({longest.title}), {first.display_name} was about to write, and {arrival}"
+    @contextlib.contextmanager
+    def pause_nodes(self, names: Collection[str]) -> Iterator[bool]:
+        """Implement `NodeControl.pause_nodes`. A service cannot be started while one that it depends on is paused."""
+        starting = () if self._has_started.is_set() else self.project.services
+        if any(name.partition("#")[0] in service.depends_on for name in names for service in starting):
+            yield False
+            return
+        paused = [name for name in names if name not in self._down]
+        self._down |= dict.fromkeys(paused, "unpause")
+        _, errors = query_in_parallel(paused, partial(self.engine.pause, self.project))
+        try:
+            yield not errors
+        finally:
+            query_in_parallel(paused, partial(self._restore, action="unpause"))
 
-    def _quote_output(self, node: Service) -> list[tuple[str, str]]:
-        """Return the last lines that a node has printed, each with its name."""
-        lines = [escape_codes(line).strip() for line in last_lines(self.engine, self.project, node.name, 5 * _QUOTED_LINES)]
-        return [(node.display_name, printable_text(line.encode())) for line in lines if line][-_QUOTED_LINES:]
+    # --- the result ---
+
+    def _name_nodes(self) -> dict[str, str]:
+        return {node.name: node.display_name for node in self.nodes}
+
+    def _read_printed_lines(self, name: str) -> Sequence[LogLine]:
+        with suppress_and_log(VotesyncError):
+            return deque(self.engine.logs(self.project, [name], follow=False, since=None), _KEPT_LINES)
+        return ()
+
+    def _describe_ending(self) -> Ending:
+        """Return how a run without rounds has ended. Only the end of its writes can show that the nodes are done."""
+        if self.unexpected_exits:
+            return "crashed"
+        if not self._test.has_file_stopped:
+            return "writing"
+        may_hang = self.project.declared_file or list_known_clients(self.project.repeatable_clients)
+        return "stalled" if may_hang and not (self.have_clients_ended or self.have_nodes_ended) else "finished"
+
+    def _count_tested_faults(self) -> int:
+        return max(super()._count_tested_faults(), self._test.tested.total())
+
+    def _may_need_content(self) -> bool:
+        """Return whether a node may have crashed because its declared file is empty."""
+        return bool(self.project.declared_file and self.unexpected_exits and not self.growth.sizes[-1])
+
+    def _mention_empty_file(self) -> None:
+        if self._may_need_content():
+            print_note(_EMPTY_FILE_HINT)
 
 
 def list_replicas(nodes: Iterable[Service]) -> list[Service]:

@@ -7,30 +7,28 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS
 from votesync_cli.advice import advise_for, format_command, format_command_line, get_project_flags
 from votesync_cli.chaos import evaluation
 from votesync_cli.chaos.explanation import advise_next_step, show_violation
-from votesync_cli.chaos.fresh_run import FreshRun
 from votesync_cli.chaos.inject import RESPONSE_TIMEOUT_S, allows_faults
-from votesync_cli.chaos.lease import Lease
 from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import draw_chaos_plan, without_roles
 from votesync_cli.chaos.results import MIN_MESSAGES, ChaosResult, find_inconclusive_reasons, timeline_table
 from votesync_cli.chaos.run import ChaosRun, write_json_lines
-from votesync_cli.chaos.slow_plan import SLOW_KIND, SlowPlan, draw_delays
-from votesync_cli.chaos.slow_run import SlowRun, list_replicas
+from votesync_cli.chaos.slow_plan import SLOW_KIND
+from votesync_cli.chaos.slow_run import SlowRun
 from votesync_cli.cluster.deploy.fault_hints import name_active_faults
 from votesync_cli.cluster.deploy.readiness import agreed_leader
 from votesync_cli.cluster.engines import context
-from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, NodeStatus, ServiceState
+from votesync_cli.cluster.engines.base import ACTIVE_STATES, EXITED_STATES, Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.node_status import no_links_error, query_node_statuses, wait_for_client_ports
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.path_text import remove_directories
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.errors import CommandFailed, UsageError
+from votesync_cli.errors import CommandFailed, Interrupted, UsageError
 from votesync_cli.evidence.cluster_advice import explain_missing_majority
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
 from votesync_cli.evidence.reading.finders import find_project_evidence
@@ -39,18 +37,20 @@ from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import ReplacementRefused
 from votesync_cli.operations.file_watch import FileWatch
+from votesync_cli.operations.remove import remove_project
 from votesync_cli.operations.run_outcome import apply_facts, gather_facts
+from votesync_cli.operations.up.old_cluster import OldCluster
 from votesync_cli.operations.up.steps import start_cluster
 from votesync_cli.operations.verification import CheckedRun, CheckOptions, check_run, list_private_directories, record_verdict
 from votesync_cli.progress import is_progress_on_terminal, print_note, print_progress, show_status_line
 from votesync_cli.result import PagePart, plural
+from votesync_cli.system import treat_termination_as_interrupt
 from votesync_cli.verify.outcome import Outcome
 from votesync_cli.verify.run_facts import ChaosFacts, Ending, FileFacts, RunState, is_open_round
 from votesync_cli.verify.verdict import Report, Status, Verdict, show_conclusion
 
 DEFAULT_SECONDS = 60.0
 _FRESH_HINT = "Add --fresh, which builds it and starts it over."
-_SlowRunT = TypeVar("_SlowRunT", bound=SlowRun)
 
 
 class ChaosSettings(NamedTuple):
@@ -81,10 +81,10 @@ def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosRe
     with contextlib.ExitStack() as cleanup:
         statuses: Sequence[NodeStatus] = ()
         obstacle = ""
-        if begun := _start_over(global_options, settings, cleanup):
+        if begun := _start_first(global_options, settings, cleanup):
             run, traffic = begun
         else:
-            project = _ensure_cluster(global_options, settings.nodes)
+            project = _ensure_cluster(global_options, settings)
             settings = settings._replace(kinds=_choose_kinds(project, settings.kinds))
             engine = cleanup.enter_context(context.open_engine(global_options, project))
             engine.fetch_files(project)
@@ -105,7 +105,8 @@ def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosRe
         checked = _check_file(run, ending)
         result = _judge_run(run, checked, traffic, settings, ending, failures, obstacle)
         _save_verdict(run, checked.run_evidence, result, settings)
-        _stop_clients(run, ending)  # after the check, since a correct node need not survive the end of its client
+        if settings.fresh or not begun:  # otherwise the whole project is stopped now
+            _stop_clients(run, ending)  # after the check, since a correct node need not survive the end of its client
     if run.news:
         result = replace(result, advice=f"To see what each fault did: {format_command_line('report')}")
     return replace(result, report=replace(checked.report, is_brief=True).page) if settings.is_terminal else result
@@ -116,31 +117,81 @@ def _print_plan(run: ChaosRun, settings: ChaosSettings) -> None:
         print_progress(settings.render_text([part]).rstrip())
 
 
-def _start_over(
+def _start_first(
     options: GlobalOptions, settings: ChaosSettings, cleanup: contextlib.ExitStack
 ) -> tuple[ChaosRun, evaluation.ClientTraffic] | None:
-    """For `--fresh`, do what `up --fresh` does. Return the run if it has begun meanwhile, as the slow test does."""
-    if not (settings.fresh and context.compose_file_path(options).exists()):
+    """Do what `up --fresh` does, or `up` for the slow test of a project that is down.
+
+    Return the run if it has begun meanwhile, as the slow test does.
+    """
+    if not context.compose_file_path(options).exists():
         return None
     project = context.read_project(options)
+    is_slow_test = SLOW_KIND in settings.kinds and not project.node_kind.is_built_in  # those keep the file open
+    if not (settings.fresh or (is_slow_test and project.node_kind.is_hand_written)):
+        return None
     _check_node_count(project, settings.nodes)
     _choose_kinds(project, settings.kinds)  # a refusal must come before anything is moved
+    if not (settings.fresh or _remove_stopped_services(options, project)):
+        return None
     begun = []
+    old = OldCluster()
 
     @contextlib.contextmanager
     def begin_run(project: ComposeProject) -> Iterator[None]:
         engine = cleanup.enter_context(context.open_engine(options, project))
-        run = _create_slow_run(FreshRun, engine, project, settings)
+        run = _create_slow_run(engine, project, settings, starts_nodes=True)
         begun.append((run, evaluation.ClientTraffic.begin(project)))
+        cleanup.callback(_mention_old_content, run, old, settings)
         _print_plan(run, settings)
-        with run.watch_start():
+        with run.watch_start(creates_file=settings.fresh):
             cleanup.callback(run.cancel)
             yield
 
-    is_watched = SLOW_KIND in settings.kinds and not project.node_kind.is_built_in  # those keep the file open
-    with advise_for(replace(get_project_flags(), in_place_of_up=f"chaos {settings.format_options()} --fresh")):
-        start_cluster(options, {}, fresh=True, watcher=begin_run if is_watched else contextlib.nullcontext)
+    stopping = cleanup.enter_context(contextlib.ExitStack())  # it ends after the test has let the nodes go
+    command = f"chaos {settings.format_options()}{' --fresh' if settings.fresh else ''}"
+    with treat_termination_as_interrupt(), advise_for(replace(get_project_flags(), in_place_of_up=command)):
+        start_cluster(options, {}, fresh=settings.fresh, watcher=begin_run if is_slow_test else contextlib.nullcontext, old=old)
+    if not settings.fresh:
+        stopping.enter_context(_remove_afterwards(options, project))
     return begun[0] if begun else None
+
+
+def _remove_stopped_services(options: GlobalOptions, project: ComposeProject) -> bool:
+    """Return whether no service runs. Those that have finished are then removed, since `up` would not start them again."""
+    with context.open_engine(options, project) as engine:
+        services = engine.observe(project)
+    if any(service.live_state in ACTIVE_STATES for service in services):
+        return False
+    if services:
+        remove_project(options, project, record=True)
+    return True
+
+
+@contextlib.contextmanager
+def _remove_afterwards(options: GlobalOptions, project: ComposeProject) -> Iterator[None]:
+    """Do what `down` does, however the block ends."""
+    try:
+        yield
+    except Interrupted:
+        raise Interrupted(
+            "Interrupted: the project is stopped again.", "The file has what the nodes wrote until then."
+        ) from None
+    finally:
+        print_progress("Stopping the project, which the test has started.")
+        remove_project(options, project, record=True)
+
+
+def _mention_old_content(run: SlowRun, old: OldCluster, settings: ChaosSettings) -> None:
+    """If a node has read the file that `--fresh` had emptied, say how to test it with the content that it may need."""
+    copy = old.old_file
+    if copy and run.has_read_before_write:
+        file = project_files.relative_to_cwd(run.project.output)
+        print_note(
+            f"A node read {file} while it was still empty. Its old content is in {project_files.relative_to_cwd(copy)}."
+            f" To test with that content, run {format_command('down')}, copy it back,"
+            f" and run {format_command(f'chaos {settings.format_options()}')} without --fresh."
+        )
 
 
 def _check_node_count(project: ComposeProject, nodes: int | None) -> None:
@@ -148,14 +199,15 @@ def _check_node_count(project: ComposeProject, nodes: int | None) -> None:
         raise UsageError(f"Project {project.name} has {len(project.nodes)} nodes, not {nodes}.", "Omit --nodes.")
 
 
-def _ensure_cluster(global_options: GlobalOptions, nodes: int | None) -> ComposeProject:
+def _ensure_cluster(global_options: GlobalOptions, settings: ChaosSettings) -> ComposeProject:
     """Return the running project, and start it first if necessary."""
+    nodes = settings.nodes
     if context.compose_file_path(global_options).exists():
         with context.open_project(global_options) as (engine, project):
             services = engine.observe(project)
             if any(service.role == "node" for service in services):
                 _check_node_count(project, nodes)
-                require_all_nodes_running(project, services)
+                require_all_nodes_running(project, services, is_slow_test=SLOW_KIND in settings.kinds)
                 return project
     options = ({"nodes": nodes} if nodes else {}) | {"messages": 1_000_000, "rate": 50.0, "in_flight": 4, "faults": True}
     try:
@@ -168,7 +220,7 @@ def _ensure_cluster(global_options: GlobalOptions, nodes: int | None) -> Compose
     return project
 
 
-def require_all_nodes_running(project: ComposeProject, services: Sequence[ServiceState]) -> None:
+def require_all_nodes_running(project: ComposeProject, services: Sequence[ServiceState], *, is_slow_test: bool = False) -> None:
     """Refuse a cluster with nodes that are already down, since the verdict would be wrong.
 
     Raises: CommandFailed.
@@ -183,6 +235,8 @@ def require_all_nodes_running(project: ComposeProject, services: Sequence[Servic
         hint = f"Run {format_command('up')} to start them."
         if project.node_kind.is_hand_written:
             hint = _FRESH_HINT
+        if project.declared_file and is_slow_test:
+            hint = f"Run {format_command('down')}. Then this command builds the project, and starts it with the file as it is."
         raise CommandFailed(f"Some nodes are not running: {', '.join(down)}.", hint)
 
 
@@ -223,7 +277,7 @@ def _create_run(
 ) -> ChaosRun:
     """Return the kind of run that the settings ask for. Nothing after this asks which kind it is."""
     if SLOW_KIND in settings.kinds:
-        return _create_slow_run(SlowRun, engine, project, settings)
+        return _create_slow_run(engine, project, settings, starts_nodes=False)
     record, is_brief = _choose_outputs(project, settings)
     plan = draw_chaos_plan(settings.seed, settings.seconds, len(project.nodes), len(project.repeatable_clients), settings.kinds)
     has_roles = any(node.report.role_name is not None for node in statuses)
@@ -233,15 +287,22 @@ def _create_run(
     return run
 
 
-def _create_slow_run(kind: type[_SlowRunT], engine: Engine, project: ComposeProject, settings: ChaosSettings) -> _SlowRunT:
+def _create_slow_run(engine: Engine, project: ComposeProject, settings: ChaosSettings, *, starts_nodes: bool) -> SlowRun:
     def check_now() -> Report:
         return check_run(find_project_evidence(project, engine), CheckOptions(saves="never")).report
 
     record, is_brief = _choose_outputs(project, settings)
-    nodes = len(list_replicas(project.nodes))
-    delays = SlowPlan(nodes, draw_delays(settings.seed, nodes))
-    lease = Lease(engine, project)
-    return kind(engine, project, (), record, settings.seconds, is_brief, delays=delays, lease=lease, check_run=check_now)
+    return SlowRun(
+        engine,
+        project,
+        (),
+        record,
+        settings.seconds,
+        is_brief,
+        seed=settings.seed,
+        check_run=check_now,
+        starts_nodes=starts_nodes,
+    )
 
 
 def _choose_outputs(project: ComposeProject, settings: ChaosSettings) -> tuple[Path, bool]:
@@ -363,7 +424,7 @@ def _add_explanation(
 ) -> ChaosResult:
     report = checked.report
     violation = tuple(show_violation(run, report, checked.evidence, file, seen))
-    advice = advise_next_step(run, seen, Outcome(report.outcome), settings.format_options())
+    advice = advise_next_step(run, seen, Outcome(report.outcome), settings.format_options(), is_fresh=settings.fresh)
     untested = () if seen.tested_writes or seen.two_writers else seen.gaps[:1]  # a pass would mislead without it
     details = (*untested, *violation, "") if untested or violation else ()
     explanation = (*details, *show_conclusion(report), *advice)

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from math import inf
 
-from votesync_cli.advice import advise_fresh_start, format_command, format_fresh_chaos
+from votesync_cli.advice import advise_fresh_start, format_command, format_command_line, format_fresh_chaos
 from votesync_cli.cluster.deploy.failures import has_crashed, has_ended, has_finished, have_all_nodes_finished
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.idle_clients import advise_on_sending
@@ -94,8 +94,10 @@ def add_outcome(report: Report, run_evidence: RunEvidence, evidence: Evidence, *
         advice = _advise_on_empty_file(report, run_evidence, project)
     elif project and report.outcome_so_far in PASSES and _was_calm(run_evidence):
         step = "If the clients are done, test" if state.stalled_seconds else "Test"
-        command = format_fresh_chaos("--kinds slow")
-        advice = NextStep(f"The run was calm, so a wrong vote can pass by luck. {step} with slow nodes:", command)
+        text = f"The run was calm, so a wrong vote can pass by luck. {step} with slow nodes"
+        advice = NextStep(f"{text}:", format_fresh_chaos("--kinds slow"))
+        if project.declared_file:  # --fresh would empty a file that the nodes may need
+            advice = NextStep(f"{text}. Run {format_command('down')}, and then:", format_command_line("chaos --kinds slow"))
     if not report.failed_start and any(note.advice == advice for note in report.findings):
         advice = ""
     return replace(report, older_lines=older_lines, next_step=advice)

@@ -16,6 +16,8 @@ from votesync_cli.verify.findings import join_names
 from votesync_cli.verify.run_facts import ChaosFacts, FileFacts, IdleNode, RunFacts
 
 _HARMLESS_OPENS = "That is correct only if your nodes open the file before their turn, or lock it with flock"
+_HARMLESS_WRITES = "That is correct only if your nodes may write to this file outside their turn"
+_HARMLESS_READ = "That is correct only if what it wrote does not depend on what it had read"
 _LOCK_ADVICE = "To test a lock, print `ENTER <Unix time>` before each write, and `LEAVE <Unix time>` after it"
 _ONE_PERMISSION = "by what the nodes printed, only one had the permission at a time"
 _NOTHING_WRITTEN = "the nodes have written nothing to the file"
@@ -375,19 +377,24 @@ def check_writers(facts: RunFacts) -> Findings:
         if chaos.proven_writers or file.broken_rules.keys() & {"order", "one-writer"}:
             yield Finding(Reply.NO, chaos.proven_writers or chaos.two_writers, Severity.MISTAKE)
         else:
-            yield Finding(Reply.PROBABLY_NOT, f"{chaos.two_writers}. {_HARMLESS_OPENS}", Severity.SIGN)
+            yield Finding(Reply.PROBABLY_NOT, f"{chaos.two_writers}. {_name_harmless_cause(chaos)}", Severity.SIGN)
         return
     gaps = " ".join(chaos.gaps if chaos else ()).removesuffix(".")
     if chaos:
         yield from (Finding(Reply.NOT_TESTED, doubt, Severity.DOUBT) for doubt in chaos.doubts)
         if shortage := _describe_shortage(facts, chaos):
             yield Finding(Reply.NOT_TESTED, shortage, Severity.TOO_FEW_MESSAGES)
-    if chaos and 0 < chaos.tested_writes < chaos.required_delays:
+    if chaos and chaos.tested_writers == 1:
+        is_all_untested = not (file.has_checked_writers or (file.messages and not file.unread_lines))
+        text = f"no two writers could be compared. {gaps}" if gaps else "no two writers could be compared"
+        yield Finding(Reply.NOT_TESTED, text, Severity.DOUBT if is_all_untested else Severity.NONE)
+    elif chaos and 0 < chaos.tested_writes < chaos.required_delays:
         text = f"only {plural(chaos.tested_writes, 'write')} could be tested"
         yield Finding(Reply.NOT_TESTED, f"{text}. {gaps}" if gaps else text)
     elif chaos and chaos.tested_writes:
         writers = f" of {plural(chaos.tested_writers, 'node')}" if chaos.tested_writers else ""  # older records lack it
-        text = f"in {plural(chaos.tested_writes, 'tested write')}{writers}, no second node opened the file for writing"
+        seen = "came to write, and no update was lost" if chaos.is_traced else "opened the file for writing"
+        text = f"in {plural(chaos.tested_writes, 'tested write')}{writers}, no second node {seen}"
         yield Finding(Reply.YES, f"{text}. {gaps}" if gaps else text)
     elif gaps:
         yield Finding(Reply.NOT_TESTED, gaps[0].lower() + gaps[1:])
@@ -399,16 +406,26 @@ def check_writers(facts: RunFacts) -> Findings:
         yield Finding(Reply.NOT_TESTED, "two writers show only in the test with slow nodes")
 
 
+def _name_harmless_cause(chaos: ChaosFacts) -> str:
+    """Return which correct program would have given the finding of the slow test too."""
+    if chaos.is_lost_update:
+        return _HARMLESS_READ
+    return _HARMLESS_WRITES if chaos.is_traced else _HARMLESS_OPENS
+
+
 def _describe_shortage(facts: RunFacts, chaos: ChaosFacts) -> str:
     """Return how much more the clients have to send for a verdict; "" if they have sent enough, or the file has stopped."""
     if not chaos.minimum or (chaos.tested and _has_file_stopped(facts, chaos)):
         return ""
     if chaos.tested < chaos.required_delays:
         load = "a dozen writes" if facts.state.needs_no_clients else "clients that send at least 20 messages, 0.5 s apart"
-        remedy = f"The test needs --fresh, and {load}"
+        start = "a project that is down" if facts.state.needs_no_clients else "--fresh"
+        remedy = f"The test needs {load}" if chaos.has_started_nodes else f"The test needs {start}, and {load}"
         shortage = f"the file grew after only {chaos.tested} of the {chaos.required_delays} delays that a verdict needs"
         if chaos.ending == "finished" and not chaos.tested:
             shortage = f"the {'nodes' if facts.state.needs_no_clients else 'clients'} had finished before the first delay"
+        if chaos.has_started_nodes and not facts.file.size:
+            return "no container wrote to the file. Check that the nodes write to this file, or raise --for"
         if chaos.has_awaited_download:
             remedy = "The test had to wait for the download of an image. Add --fresh"
         return f"{shortage}. {'Raise --for' if chaos.ending == 'writing' else remedy}"

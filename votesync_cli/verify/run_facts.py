@@ -113,7 +113,7 @@ class ChaosFacts(NamedTuple):
     # The rest is about `--kinds slow`.
     required_delays: int = 0  # that a verdict needs
     tested_writes: int = 0
-    two_writers: str = ""  # a clause, if two nodes were seen opening the file at once
+    two_writers: str = ""  # a clause, if two nodes came to write at once, or one has lost the update of another
     proven_writers: str = ""  # the one of the `failures` that says that both had the permission
     gaps: Sequence[str] = ()  # what was not tested, and why; writes come first, with a remedy if one is known
     delays_writes: bool = False  # it was a run of that kind
@@ -121,6 +121,9 @@ class ChaosFacts(NamedTuple):
     writes_by_node: Mapping[str, int] = {}  # by service; the writes that were seen
     last_write_by_node: Mapping[str, float] = {}  # by service, in Unix time; empty unless every write was seen
     has_awaited_download: bool = False  # no write was tested, and the nodes ran while an image for the test was pulled
+    is_traced: bool = False  # each read and write was seen; otherwise, a lease has shown who opened the file
+    is_lost_update: bool = False  # that is what `two_writers` says
+    has_started_nodes: bool = False
 
 
 class RunFacts(NamedTuple):

@@ -434,6 +434,12 @@ class Containers(Protocol):
     def list_sidecars(self, project: ComposeProject, service: ServiceState) -> Sequence[str]:
         """Return the running services that have joined the network namespace of this one's container."""
 
+    def name_containers(self, project: ComposeProject) -> Mapping[str, str]:
+        """Return `SERVICE#NUMBER` for the ID of each container of a project's directory, except votesync's own helpers."""
+
+    def run_tracer(self, project: ComposeProject, program: str) -> contextlib.AbstractContextManager[Any]:
+        """Like `Processes.run_lease_holder`, but the program may trace the processes of containers."""
+
 
 class Processes(Protocol):
     """Direct access to the processes of the services, which an engine has if they all run on one machine."""

@@ -13,12 +13,10 @@ from tests.support.memory_engine import MemoryEngine
 from tests.support.waiting import LIMIT, until
 from votesync_cli.chaos.evaluation import ClientTraffic, describe_progress, timeline_rows, wait_for_recovery
 from votesync_cli.chaos.inject import add_identity, send_to_all_nodes
-from votesync_cli.chaos.lease import Lease
 from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import PlannedFault, fault_requests
 from votesync_cli.chaos.results import Counts, FaultRecord, find_inconclusive_reasons
 from votesync_cli.chaos.run import ChaosRun, list_known_clients
-from votesync_cli.chaos.slow_run import SlowRun
 from votesync_cli.cluster.engines.base import LogLine, NodeStatus
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project.services import ComposeProject
@@ -305,36 +303,3 @@ def test_an_interrupted_run_does_not_call_links_healed_if_a_node_refuses(project
     engine.admin_request = lambda *_: {"ok": False, "error": "no"}
     with pytest.raises(Interrupted, match="not all faults are healed"):
         chaos.execute()
-
-
-@pytest.mark.parametrize(
-    ("pause_ended", "beginning"),
-    [
-        pytest.param(
-            9.9, "just after a delay of 6.00 s (pause node 2), node 0 was about to write, and", id="after a long pause"
-        ),
-        pytest.param(7.0, "while a write of node 0 was delayed by 0.02 s,", id="the pause is long over"),
-    ],
-)
-def test_two_writers_are_named_with_the_delay_that_brought_them_together(project, pause_ended, beginning):
-    slow = SlowRun(None, project, (), project.directory, delays=None, lease=None, check_run=None)
-    slow.outcomes = [
-        FaultRecord(1, "pause one", (2,), pause_ended - 6, pause_ended, (0, 0), title="pause node 2"),
-        FaultRecord(2, "slow one", (0,), 10.0, 10.02, (0, 0), title="hold a write of node 0"),
-    ]
-    assert slow._describe_two_writers(*project.nodes[:2]) == f"{beginning} node 1 opened the file for writing too"
-
-
-@pytest.mark.parametrize(
-    ("kind", "beginning"),
-    [
-        pytest.param("slow", "The opens that were held may only have set the file up.", id="an open was held"),
-        pytest.param("pause", "The test ended before it could hold one.", id="no open was held"),
-    ],
-)
-def test_untested_writes_are_explained_by_what_was_held(project, kind, beginning):
-    lease = Lease(None, project)
-    lease.was_held = True
-    slow = SlowRun(None, project, (), project.directory, delays=None, lease=lease, check_run=None, _has_file_changed=True)
-    slow._add_fault(kind, 0, 2.0)
-    assert slow._explain_untested_writes().startswith(beginning)

@@ -90,17 +90,18 @@ def test_two_nodes_that_open_the_file_at_once_are_only_a_possible_mistake(tmp_pa
 def test_two_writers_come_with_what_both_had_printed_at_that_moment(tmp_path):
     verdict = run_slow_test(tmp_path, "flock", code=3)[-1]
     heading, *lines = verdict["violation"]
-    assert heading == "When two nodes opened the file at once, their last lines were:"
+    assert heading == "The last steps of the two nodes were:"
     assert verdict["explanation"][: len(lines) + 1] == verdict["violation"]
     for node in "01":
-        *_, last = (line for line in lines if line.startswith(f"  node {node} | "))
-        assert last.rstrip("0123456789") == f"  node {node} | [bold]my `turn`\\x1b[2J "
+        *_, last = (line.partition(" s  ")[2] for line in lines if f"node {node} | prints" in line)
+        assert last.rstrip("0123456789") == f"node {node} | prints: [bold]my `turn`\\x1b[2J "
 
 
 @pytest.mark.usefixtures("short_delays")
 def test_a_lock_passes_without_enter_lines_and_no_two_delays_overlap(tmp_path):
     *delays, verdict = run_slow_test(tmp_path, "lock", code=0)
     assert verdict["tested_writes"] == [delay["fault"] for delay in delays].count("slow one")
+    assert "The test used a lease, which sees no reads" in verdict["outcome_sentence"]
     times = [delay[key] for delay in delays for key in ("begun", "ended")]
     assert times == sorted(times)
 
@@ -114,11 +115,19 @@ def test_a_file_that_stays_open_gets_only_pauses(tmp_path):
     assert verdict["explanation"][0].endswith("let them open it for each write, and close it afterwards.")
 
 
-def test_a_project_that_is_down_is_told_how_to_start(tmp_path):
-    write_project(tmp_path, "lock")
-    said = votesync(tmp_path, "chaos", "--kinds", "slow", "--engine", "local", code=2).stderr
-    assert "Add --fresh" in said
-    assert "--faults" not in said
+def test_a_project_that_is_down_is_tested_with_its_file_as_it_is_and_stopped_again(tmp_path):
+    write_project(tmp_path, "flock")
+    old = f"Container 7 \nMensagem: client 7 time: 1 - message: 1\n{'#' * 56}\n"
+    (tmp_path / "shared_data").mkdir()
+    (tmp_path / "shared_data/output.txt").write_text(old, "utf-8")
+    try:
+        done = votesync(tmp_path, "chaos", "--kinds", "slow", "--seed", "1", "--for", "600s", "--engine", "local", code=3)
+        assert "running" not in votesync(tmp_path, "ps", "--engine", "local", code=None).stdout
+    finally:
+        votesync(tmp_path, "down")
+    assert "opened the file for writing too" in done.stdout
+    assert "  votesync chaos --kinds slow --for 600s --seed 1 --engine local\n" in done.stderr
+    assert (tmp_path / "shared_data/output.txt").read_text("utf-8").startswith(f"{old}Container")
 
 
 FEW_WRITES = """

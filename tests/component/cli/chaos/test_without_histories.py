@@ -256,12 +256,16 @@ def test_a_file_that_does_not_grow_is_not_said_to_stay_open(solution):
     assert verdict["explanation"][0] == "Writes were not tested. The file did not grow during the test."
 
 
+def refuse_tracer(_project, _program):
+    raise CommandFailed("The engine refuses it.", "")
+
+
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux has leases")
 def test_a_download_that_has_delayed_the_slow_test_is_named_with_its_remedy(solution):
     solution.project.output.write_bytes(TEN_MESSAGES)
     solution.stop(solution.project, "client0")
     solution.run_lease_holder = LocalEngine().run_lease_holder
-    solution.containers = SimpleNamespace(has_image=lambda _: False)
+    solution.containers = SimpleNamespace(has_image=lambda _: False, run_tracer=refuse_tracer)
     verdict = solution.judge("--kinds", "slow", "--for", "0.1s", code=3)
     assert verdict["explanation"][0].startswith("Writes were not tested. The test began only after the download of")
     assert "The test had to wait for the download of an image. Add --fresh" in verdict["outcome_sentence"]

@@ -5,8 +5,6 @@ from random import Random
 import pytest
 
 from votesync_cli.chaos.slow_plan import SlowPlan, Write, draw_delays
-from votesync_cli.chaos.slow_run import TwoWriters
-from votesync_cli.sections.reader import CriticalSection
 from votesync_cli.verify.outcome import decide_outcome
 from votesync_cli.verify.run_facts import ChaosFacts, RunFacts, RunState, summarize_file
 from votesync_cli.verify.verdict import Report
@@ -22,6 +20,8 @@ def play_rounds(seed, nodes, *, has_lease=True):
         for place, node in enumerate(rng.sample(range(nodes), nodes)):
             between_rounds = None if place else plan.choose_delay(None, messages, 0.5)
             delays.append(between_rounds or plan.choose_delay(Write(node, place) if has_lease else None, messages, 0))
+            if delays[-1] and delays[-1].kind == "write":
+                plan.writes.append(Write(node, place))
             messages += 1
     return plan, list(filter(None, delays)), messages // nodes
 
@@ -48,14 +48,9 @@ def test_without_a_lease_the_long_delays_are_pauses():
     assert [delay.kind for delay in delays if delay.lasts > 5] == ["pause"] * 3
 
 
-@pytest.mark.parametrize(("end", "is_confirmed"), [(3_000_000, True), (1_000_100, False)], ids=["both wait", "a late LEAVE"])
-def test_only_sections_that_overlap_during_the_delay_confirm_two_writers(end, is_confirmed):
-    sections = [CriticalSection(0, end, node=0), CriticalSection(1_000_000, 3_000_000, node=1)]
-    assert TwoWriters(2.0, "").is_confirmed_by(sections) is is_confirmed
-
-
 ROUNDS = summarize_file(Report("file", 999, 60, 20, 3, 0.0, ()))._replace(has_compared=True)
 LOCK = ROUNDS._replace(rounds=60, has_compared=False, untested_order="each round has only one message")
+OWN = LOCK._replace(messages=0, rounds=0, senders=0, unread_lines=20, has_own_format=True)
 SLOW = ChaosFacts("writing", "delay", tested=30, clients=3, written=50, minimum=1, required_delays=3, tested_writes=20)
 SLOW = SLOW._replace(delays_writes=True)
 STALLED = {"ending": "stalled"}
@@ -65,6 +60,11 @@ RUNS = {
     "a lock without a lease": (LOCK, {"tested_writes": 0}, "order-not-tested", "ENTER"),
     "rounds without a lease": (ROUNDS, {"tested_writes": 0, "gaps": ["Not the writes."]}, "no-mistake", "not the writes"),
     "two writers": (LOCK, {"two_writers": "a and b", "tested": 1}, "possible-mistake", "flock"),
+    "two traced writers": (LOCK, {"two_writers": "a and b", "is_traced": True}, "possible-mistake", "outside their turn"),
+    "a lost update": (OWN, {"two_writers": "a and b", "is_lost_update": True}, "possible-mistake", "what it had read"),
+    "a coordinator writes all rounds": (ROUNDS, {"tested_writers": 1}, "no-mistake", "no two writers could be compared"),
+    "a server writes a file of its own": (OWN, {"tested_writers": 1}, "not-tested", "no two writers could be compared"),
+    "two nodes write a file of their own": (OWN, {"tested_writers": 2}, "no-mistake", "in 20 tested writes of 2 nodes"),
     "the file confirms it": (
         ROUNDS._replace(broken_rules={"order": "unsorted"}),
         {"two_writers": "a and b"},

@@ -148,6 +148,15 @@ class ContainerFinder:
         here = [each for each in summaries if labels.other_directory(project, each["Labels"]) is None]
         return [each for each in here if not self._is_ours(project, each)]
 
+    def name_all(self, project: ComposeProject) -> dict[str, str]:
+        """Implement `Containers.name_containers`. One from `docker compose run` has no number, and gets its own name."""
+        return {
+            each["Id"]: get_container_name(each) if labels.is_oneoff(each) else labels.name_replica(each)
+            for each in self.list_labelled(project)
+            if labels.other_directory(project, each["Labels"]) is None
+            and not (labels.is_oneoff(each) and labels.ROLE in each["Labels"])
+        }
+
     def list_running_services(self, project: ComposeProject) -> dict[str, str]:
         """Return the `NetworkMode` of each service that runs, also of those outside of the cluster."""
         summaries = [each for each in self.list_labelled(project) if each.get("State") == "running"]

@@ -49,7 +49,7 @@ from votesync_cli.cluster.engines.docker.create import (
 )
 from votesync_cli.cluster.engines.docker.custom_nodes import CustomNodeConnector
 from votesync_cli.cluster.engines.docker.execute import ask_directly, ask_through_exec, exec_in_container
-from votesync_cli.cluster.engines.docker.helper_containers import run_lease_container
+from votesync_cli.cluster.engines.docker.helper_containers import run_observer
 from votesync_cli.cluster.engines.docker.images.build_context import write_context
 from votesync_cli.cluster.engines.docker.images.buildkit import has_buildkit
 from votesync_cli.cluster.engines.docker.images.composed_builds import ensure_composed_images
@@ -541,7 +541,13 @@ class DockerEngine(Engine, Containers, Processes):
             return read_container_ports(self._finder.inspect(self._finder.find(project, node.name)), node)
 
     def run_lease_holder(self, project: ComposeProject, program: str) -> contextlib.AbstractContextManager[socket.socket]:
-        return run_lease_container(self._api, project, self._isolation, program)
+        return run_observer(self._api, project, self._isolation, "lease", program)
+
+    def run_tracer(self, project: ComposeProject, program: str) -> contextlib.AbstractContextManager[socket.socket]:
+        return run_observer(self._api, project, self._isolation, "tracer", program)
+
+    def name_containers(self, project: ComposeProject) -> Mapping[str, str]:
+        return self._finder.name_all(project)
 
     def admin_request(
         self, project: ComposeProject, name: str, request: dict[str, object], timeout: float = 5.0

@@ -22,7 +22,8 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.progress import print_progress
 
 ANY_PYTHON = ("/bin/sh", "-c", 'exec "$(command -v python3 || command -v python)" "$@"', "python")
-_PURPOSES = {"tunnel": "reaches your nodes", "lease": "delays writes"}  # by the role in the labels
+_PURPOSES = {"tunnel": "reaches your nodes", "lease": "delays writes", "tracer": "delays writes"}  # by the role in the labels
+_CAPABILITIES = {"lease": "LEASE", "tracer": "SYS_PTRACE"}
 
 
 def create_helper(
@@ -62,21 +63,23 @@ def _remove_helper(api: Any, container: str, name: str) -> None:
 
 
 @contextlib.contextmanager
-def run_lease_container(api: Any, project: ComposeProject, isolation: Isolation, program: str) -> Iterator[socket.socket]:
-    """Implement `Processes.run_lease_holder`. The file usually belongs to root, so the user cannot take a lease on it."""
-    file = f"/shared/{project.output.name}"
+def run_observer(api: Any, project: ComposeProject, isolation: Isolation, role: str, program: str) -> Iterator[socket.socket]:
+    """Run the slow test's `lease` holder or `tracer`. The file and the processes usually belong to root, not to the user."""
+    directory = next(parent for parent in project.output.parents if parent.is_dir())  # a node may create the others
+    file = f"/shared/{project.output.relative_to(directory).as_posix()}"
     is_mounted_alone = any(is_same_path(each.source, project.output) for node in project.nodes for each in node.volumes)
-    source, target = (project.output, file) if is_mounted_alone else (project.output.parent, "/shared")
+    source, target = (project.output, file) if is_mounted_alone else (directory, "/shared")
     mount = {"Type": "bind", "Source": engine_path(project, source), "Target": target, "ReadOnly": True}
     settings = {
         "Entrypoint": [*ANY_PYTHON, "-I", "-S", "-c", program, file],
         "User": "0:0",
         "HostConfig": {
             "NetworkMode": "none",
-            "PidMode": "host",  # /proc/locks names only the processes that its reader can see
+            "PidMode": "host",  # a program can neither name nor trace a process that it does not see
+            "CgroupnsMode": "host",  # so that the name of each control group has the ID of its container
             "UsernsMode": HOST_USER_NAMESPACE if isolation.remaps_users else "",
             "SecurityOpt": [SELINUX_DISABLED] if isolation.selinux else [],
-            "CapAdd": ["LEASE", "DAC_OVERRIDE"],  # to read a private file; DAC_READ_SEARCH would reach beyond the mount
+            "CapAdd": [_CAPABILITIES[role], "DAC_OVERRIDE"],  # to read a private file
             # It has to run between one node's `close` and the next one's `open`. A rootless engine may have no CPU controller.
             "CpuShares": 0 if isolation.rootless else 65536,
             "Mounts": [mount],
@@ -85,7 +88,7 @@ def run_lease_container(api: Any, project: ComposeProject, isolation: Isolation,
     }
     with contextlib.ExitStack() as cleanup:
         with translate_sdk_errors("start the container that delays writes"), contextlib.ExitStack() as streams:
-            container = create_helper(api, project, "lease", settings, cleanup)
+            container = create_helper(api, project, role, settings, cleanup)
             attached = api.attach_socket(container, {"stdin": 1, "stdout": 1, "stream": 1})
             far = streams.enter_context(open_stream(api, attached))
             api.start(container)

@@ -1,0 +1,63 @@
+"""What the slow test says that it has not tested."""
+
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from votesync_cli.chaos.lease import Lease
+from votesync_cli.chaos.slow_gaps import Coverage, list_gaps
+from votesync_cli.chaos.slow_machine import SlowTest
+from votesync_cli.chaos.slow_plan import SlowPlan
+
+PROJECT = SimpleNamespace(output=Path("visits.log"), node_kind=SimpleNamespace(is_built_in=False), clients=())
+
+
+def describe(writers, *, turns=(), kernel=None, has_file_changed=True):
+    """Return the coverage and the gaps of a test of the nodes a and b. With a `kernel`, it has used a lease."""
+    test = SlowTest("ab", SlowPlan(2, (), starts_nodes=True), 60)
+    test.turns.update([*writers, *turns])
+    test.tested.update(writers)
+    test.history.writers.update(writers)
+    lease = None
+    if kernel:
+        lease = Lease(None, PROJECT)
+        lease.kernel = kernel
+        lease.was_held = True
+    coverage = Coverage(test, None, lease, False, has_file_changed, {"a": "a", "b": "b"})
+    return coverage, " ".join(list_gaps(coverage, PROJECT, (), "finished"))
+
+
+@pytest.mark.parametrize(
+    ("kernel", "count"),
+    [
+        ("4.19.0-27-amd64", 2),
+        ("5.0.0", 0),
+        ("5.10.102.1-microsoft-standard-WSL2", 0),
+        ("5.12.19", 0),
+        ("5.13.0", 2),
+        ("6.1.0", 2),
+    ],
+)
+def test_a_lease_tests_no_write_on_a_kernel_that_shows_only_one_waiter(kernel, count):
+    coverage, gaps = describe("ab", kernel=kernel)
+    assert coverage.count_tested_writes().total() == count
+    assert ("Use Linux 5.13 or newer." in gaps) is (count == 0)
+
+
+@pytest.mark.parametrize(
+    ("writers", "options", "words"),
+    [
+        pytest.param("a", {}, "Only a wrote to visits.log.", id="one writer"),
+        pytest.param("", {"has_file_changed": False}, "No container wrote to visits.log.", id="no writer"),
+        pytest.param("", {"kernel": "6.1", "turns": "a"}, "may only have set the file up.", id="an open was held"),
+        pytest.param("", {"kernel": "6.1"}, "The test ended before it could hold one.", id="no open was held"),
+        pytest.param("ab", {"kernel": "6.1"}, "a lease, which sees no reads", id="a pass with a lease"),
+    ],
+)
+def test_a_gap_has_its_reason(writers, options, words):
+    assert words in describe(writers, **options)[1]
+
+
+def test_a_traced_test_of_all_nodes_has_no_gap():
+    assert describe("ab")[1] == ""

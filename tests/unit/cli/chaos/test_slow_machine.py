@@ -1,0 +1,280 @@
+"""The decisions of the slow test, as transcripts of what the nodes do and what the test answers."""
+
+import itertools
+
+import pytest
+
+from votesync_cli.chaos.accesses import Arrived, Done, LostUpdate
+from votesync_cli.chaos.results import FaultRecord
+from votesync_cli.chaos.slow_findings import describe_finding, list_last_steps
+from votesync_cli.chaos.slow_machine import BeginDelay, EndDelay, Progress, Release, SlowTest, TwoWriters
+from votesync_cli.chaos.slow_plan import SlowPlan, draw_delays
+from votesync_cli.cluster.engines.base import LogLine
+from votesync_cli.sections.reader import CriticalSection
+
+
+class Transcript:
+    """Plays the calls of three nodes against a test, with a clock of its own."""
+
+    def __init__(self, *, starts_nodes=True, seconds=600):
+        self.test = SlowTest(["a", "b", "c"], SlowPlan(3, draw_delays(1, 3), starts_nodes), seconds)
+        self.now = 100.0
+        self.size = 0
+        self.progress = Progress()
+        self.numbers = itertools.count(1)
+        self.actions = []
+        self.wait(0)
+
+    def send(self, event):
+        actions = self.test.handle_event(self.now, event)
+        self.actions += actions
+        return actions
+
+    def wait(self, seconds, **progress):
+        self.now += seconds
+        self.progress = self.progress._replace(**progress)
+        return self.send(self.progress)
+
+    def arrive(self, node, operation):
+        call = Arrived(next(self.numbers), node, operation, self.now)
+        return call, self.send(call)
+
+    def finish(self, call, text="", start=0):
+        """Let time pass until the call is released, and let it return."""
+        while Release(call.call) not in self.actions:
+            assert not self.test.is_over
+            self.wait(0.01)
+        self.now += 0.001
+        start = self.size if call.operation == "append" else start
+        size = len(text) if call.operation in ("read", "write", "append") else None
+        if call.operation != "read":
+            self.size = start + len(text)
+            self.progress = self.progress._replace(changed_at=self.now)
+        return self.send(Done(call.call, call.node, call.operation, self.now, start, size, text.encode()))
+
+    def play(self, script):
+        """Make the calls of `NODE OPERATION [TEXT [OFFSET]]; …`, one after the other. `|` separates turns."""
+        for turn in script.split("|"):
+            self.wait(0.1)
+            for step in turn.split(";"):
+                node, operation, text, start, *_ = *step.split(), "", ""
+                self.finish(self.arrive(node, operation)[0], text, int(start or 0))
+        return self.test.finding
+
+
+def test_a_write_is_held_and_then_released():
+    run = Transcript()
+    write, actions = run.arrive("a", "append")
+    assert actions == [BeginDelay("write", "a", 2.0)]
+    assert run.wait(1.9) == []
+    assert run.wait(0.2) == [EndDelay(), Release(write.call)]
+    run.finish(write, "x")
+    assert run.test.tested == {"a": 1}
+
+
+def test_a_second_writer_goes_first_and_is_a_finding_once_both_have_written():
+    run = Transcript()
+    first, _ = run.arrive("a", "append")
+    run.wait(0.5)
+    second, actions = run.arrive("b", "append")
+    assert actions == [EndDelay(), Release(second.call)]
+    run.finish(second, "b")
+    assert run.test.finding is None
+    run.finish(first, "a")
+    assert run.test.finding == TwoWriters(first, second, 100.5)
+    run.wait(0.2)
+    assert run.test.is_over
+
+
+def test_a_call_that_writes_nothing_is_no_second_writer_and_the_first_stays_held():
+    run = Transcript()
+    first, _ = run.arrive("a", "open")
+    second, _ = run.arrive("b", "open")
+    assert run.send(Done(second.call, "b", None, run.now)) == [BeginDelay("write", "a", 2.0)]
+    run.finish(first)
+    assert run.test.finding is None
+
+
+def test_two_threads_of_one_node_are_one_writer():
+    run = Transcript()
+    calls = [run.arrive("a", "append")[0], run.arrive("a", "append")[0]]
+    for call in calls:
+        run.finish(call, "x")
+    assert run.test.finding is None
+
+
+def test_a_held_node_that_is_killed_ends_its_delay_and_blocks_nobody():
+    run = Transcript()
+    write, _ = run.arrive("a", "append")
+    assert run.send(Done(write.call, "a", None, run.now)) == [EndDelay()]
+    assert run.arrive("b", "append")[1] == [BeginDelay("write", "b", 2.0)]
+
+
+@pytest.mark.parametrize("operation", ["empty", "write", "replace"])
+def test_nodes_that_set_the_file_up_at_once_are_not_held(operation):
+    run = Transcript()
+    calls = [run.arrive(node, operation) for node in "abc"]
+    assert [actions for _, actions in calls] == [[Release(1)], [Release(2)], [Release(3)]]
+
+
+def test_a_late_node_that_empties_the_file_is_a_writer():
+    run = Transcript()
+    run.play("a append x")
+    first, _ = run.arrive("b", "append")
+    second, _ = run.arrive("c", "empty")
+    run.finish(second)
+    run.finish(first, "y")
+    assert run.test.finding[:2] == (first, second)
+
+
+def test_the_write_after_an_emptying_is_not_held_so_that_no_reader_meets_an_empty_file_for_long():
+    run = Transcript()
+    run.play("a read 1; a empty; a write 2 | b read 2; b empty")
+    write, actions = run.arrive("b", "write")
+    assert actions == [Release(write.call)]
+
+
+def test_a_later_write_of_a_turn_is_held_briefly_since_the_lock_may_be_gone():
+    run = Transcript()
+    run.play("a append header")
+    body, actions = run.arrive("a", "append")
+    assert actions == []
+    other, _ = run.arrive("b", "append")
+    run.finish(other, "header")
+    run.finish(body, "body")
+    assert run.test.finding[:2] == (body, other)
+
+
+def test_a_read_right_after_the_nodes_own_write_is_held_until_another_node_comes():
+    run = Transcript()
+    run.play("a read 1; a empty; a write 2")
+    read, actions = run.arrive("a", "read")
+    assert actions == [BeginDelay("read", "a", 2.0)]
+    run.play("b read 2")
+    write, actions = run.arrive("b", "empty")
+    assert actions == [EndDelay(), Release(read.call), BeginDelay("write", "b", 2.0)]
+    run.finish(read, "2")
+    run.finish(write)
+    assert isinstance(run.play("b write 3 | a empty"), LostUpdate)
+
+
+WARM_UP = "a read 0; a empty; a write 1 | b read 1; b empty; b write 2 | "
+LOST = {
+    "reads before it takes the lock": WARM_UP + "a read 2 | b read 2; b empty; b write 5 | a empty",
+    "replaces the file by a rename": WARM_UP + "a read 2 | b read 2; b replace 5 | a replace 3",
+    "writes in place": WARM_UP + "a read 2 | b read 2; b write 5 | a write 3",
+    "keeps the value from its start": "a read 100 | b read 100 | a empty; a write 110 | b empty; b write 110",
+}
+CORRECT = {
+    "reads within the lock": WARM_UP + "a read 2; a empty; a write 3",
+    "shows the file outside the lock, then appends": "a append 1 | b append 2 | a read 12 | b append 3 | a append 4",
+    "shows the file, then seeks to its end": "a append 1 | b append 2 | a read 12 | b write 3 2 | a write 4 3",
+    "looks first, and reads again within the lock": WARM_UP + "a read 2 | b read 2; b write 3 | a read 3; a write 4",
+    "shows the value once, then gets it with a token": "a read 1 | b read 1 | a write 2 | b write 3 | a write 4 | b write 5",
+    "checks its own write within the lock": "a write a; a read a | b write b; b read b | " * 3 + "a write a",
+    "shows all records, and rewrites only its own": WARM_UP + "a read 2 | b write y 10 | a write x 20",
+    "all nodes write the first value": "a write 0 | b write 0 | a read 0; a write 1 | b read 1; b write 2",
+}
+
+
+@pytest.mark.parametrize("script", LOST.values(), ids=LOST)
+def test_a_node_that_overwrites_what_it_has_not_read_loses_an_update(script):
+    assert isinstance(Transcript().play(script), LostUpdate)
+
+
+@pytest.mark.parametrize("script", CORRECT.values(), ids=CORRECT)
+def test_correct_programs_that_come_close_to_a_lost_update_pass(script):
+    assert Transcript().play(script) is None
+
+
+def test_a_program_that_first_writes_after_half_a_minute_is_waited_for():
+    run = Transcript()
+    run.wait(30)
+    assert not run.test.is_over
+    run.play("a append x")
+    run.wait(16)
+    assert run.test.is_over
+
+
+def test_the_time_limit_begins_once_the_services_have_started():
+    run = Transcript(seconds=10)
+    run.wait(50, is_starting=True)
+    run.wait(9, is_starting=False)
+    assert not run.test.is_over
+    run.wait(2)
+    assert run.test.is_over
+
+
+@pytest.mark.parametrize("starts_nodes", [True, False])
+def test_a_long_run_pauses_each_node_and_has_one_delay_at_a_time(starts_nodes):
+    run = Transcript(starts_nodes=starts_nodes)
+    for node in itertools.cycle("abc"):
+        for _ in range(10):
+            run.wait(0.05)
+        if run.test.is_over:
+            break
+        run.finish(run.arrive(node, "append")[0], "x")
+    delays = [action for action in run.actions if not isinstance(action, Release)]
+    assert [type(delay) for delay in delays] == [BeginDelay, EndDelay] * (len(delays) // 2)
+    assert {delay.node for delay in delays[::2] if delay.kind == "pause"} == {"a", "b", "c"}
+    assert run.now < 200
+
+
+def meet(delay):
+    return TwoWriters(Arrived(1, "a", "append", 10.0), Arrived(2, "b", "append", 10.0 + delay), 10.0 + delay)
+
+
+@pytest.mark.parametrize(
+    ("delay", "pause_ended", "text"),
+    [
+        pytest.param(0.02, 7.0, "while a write of node 0 was delayed by 0.02 s, b came to write too", id="a brief hold"),
+        pytest.param(
+            2.5,
+            7.0,
+            "while a write of node 0 was delayed by 2.50 s, b came to write too."
+            " So the program breaks when a node is that slow",
+            id="a hold of seconds",
+        ),
+        pytest.param(
+            0.02,
+            9.9,
+            "just after a delay of 6.00 s (pause c), node 0 was about to write, and b came to write too."
+            " So the program breaks when a node is that slow",
+            id="after a long pause",
+        ),
+    ],
+)
+def test_two_writers_are_named_with_the_delay_that_brought_them_together(delay, pause_ended, text):
+    pause = FaultRecord(1, "pause one", (2,), pause_ended - 6, pause_ended, (0, 0), title="pause c")
+    assert describe_finding(meet(delay), {"a": "node 0"}, [pause]) == text
+
+
+@pytest.mark.parametrize(("end", "is_confirmed"), [(13_000_000, True), (10_000_100, False)], ids=["both wait", "a late LEAVE"])
+def test_only_sections_that_overlap_during_the_delay_confirm_two_writers(end, is_confirmed):
+    sections = [CriticalSection(0, end, node=0), CriticalSection(10_000_000, 13_000_000, node=1)]
+    assert meet(2.0).is_confirmed_by(sections) is is_confirmed
+
+
+def test_a_finding_has_the_steps_of_both_nodes_in_the_order_of_time():
+    run = Transcript()
+    run.play("a read 100")
+    run.wait(0.1)
+    first, _ = run.arrive("a", "replace")
+    run.play("b read 100")
+    run.wait(0.1)
+    second, _ = run.arrive("b", "replace")
+    run.wait(0.1)
+    run.finish(second, "120\n")
+    run.finish(first, "110\n")
+    printed = {"a": [LogLine("a", "my turn\x1b[2J", 100.0), LogLine("a", "too late", 200.0)], "b": []}
+    steps = list_last_steps(run.test.finding, run.test.history, printed, {})
+    assert [(place.split()[-1], text) for place, text in steps] == [
+        ("a", "prints: my turn\\x1b[2J"),
+        ("a", "reads: 100"),
+        ("a", "is about to write, and is HELD by the test"),
+        ("b", "reads: 100"),
+        ("b", "comes to write too"),
+        ("b", "replaces the file with: 120"),
+        ("a", "replaces the file with: 110"),
+    ]
+    assert steps[1][0] == "0.101 s  a"

@@ -1,0 +1,82 @@
+"""The words for what `chaos --kinds slow` has found: a clause, and both nodes' last steps in the order of time. Does no I/O."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+from votesync_cli.chaos.accesses import QUOTED_BYTES, AccessHistory, Done, LostUpdate
+from votesync_cli.chaos.results import FaultRecord
+from votesync_cli.chaos.slow_machine import TwoWriters
+from votesync_cli.cluster.engines.base import LogLine
+from votesync_cli.escapes import escape_codes
+from votesync_cli.verify.findings import printable_text
+
+_AFTERMATH_S = 1.0  # after a delay, in which the nodes catch up
+_LONG_DELAY_S = 1.0
+_SHORTEST_DELAY_S = 0.01
+_QUOTED_LINES = 3  # that each of the two nodes has printed
+_HELD = "is about to write, and is HELD by the test"
+_VERBS = {"read": "reads", "write": "writes", "append": "appends", "replace": "replaces the file with"}
+_PHRASES = {"empty": "empties the file", "resize": "changes the size of the file", "open": "has written, and closed the file"}
+
+
+class _Step(NamedTuple):
+    at: float
+    node: str
+    text: str
+
+
+def list_involved_nodes(finding: TwoWriters | LostUpdate) -> tuple[str, str]:
+    """Return the two nodes of a finding."""
+    if isinstance(finding, LostUpdate):
+        return finding.write.node, finding.missed.node
+    return finding.first.node, finding.second.node
+
+
+def describe_finding(finding: TwoWriters | LostUpdate, names: Mapping[str, str], delays: Sequence[FaultRecord]) -> str:
+    """Return a clause with the two nodes, by these display `names`, and with the one of the `delays` that has led to it."""
+    first, second = (names.get(node, node) for node in list_involved_nodes(finding))
+    if isinstance(finding, LostUpdate):
+        return f"an update was lost: {first} read the file, then {second} wrote it, and {first} overwrote that without reading"
+    seconds = max(_SHORTEST_DELAY_S, finding.second.at - finding.first.at)
+    arrival = f"{second} {'opened the file for writing' if finding.second.operation == 'open' else 'came to write'} too"
+    text = f"while a write of {first} was delayed by {seconds:.2f} s, {arrival}"
+    held_since = finding.seen_at - seconds
+    earlier = [delay for delay in delays if held_since - _AFTERMATH_S < delay.ended < held_since + seconds / 2]
+    longest = max(earlier, key=lambda delay: delay.ended - delay.begun, default=None)
+    if longest and longest.ended - longest.begun > seconds + _SHORTEST_DELAY_S:
+        seconds = longest.ended - longest.begun
+        text = f"just after a delay of {seconds:.2f} s ({longest.title}), {first} was about to write, and {arrival}"
+    return f"{text}. So the program breaks when a node is that slow" if seconds >= _LONG_DELAY_S else text
+
+
+def list_last_steps(
+    finding: TwoWriters | LostUpdate, history: AccessHistory, printed: Mapping[str, Iterable[LogLine]], names: Mapping[str, str]
+) -> list[tuple[str, str]]:
+    """Return the time and the node of each last read, write and printed line of a finding's nodes, and what it was."""
+    if isinstance(finding, LostUpdate):
+        found_at = finding.write.at
+        accesses = [finding.read, finding.missed]
+        held = [history.last_held[node] for node in list_involved_nodes(finding) if node in history.last_held]
+        steps = [_Step(write.at, write.node, _HELD) for write in held]
+    else:
+        found_at = finding.second.at
+        accesses = []
+        steps = [_Step(finding.first.at, finding.first.node, _HELD)]
+        steps.append(_Step(found_at, finding.second.node, "comes to write too"))
+    for node in list_involved_nodes(finding):
+        accesses += history.recent[node]
+        lines = [(line.ts, text) for line in printed[node] if line.ts <= found_at and (text := escape_codes(line.line).strip())]
+        steps += [_Step(at, node, f"prints: {printable_text(text.encode())}") for at, text in lines[-_QUOTED_LINES:]]
+    steps += [_Step(access.at, access.node, _describe_access(access)) for access in set(accesses)]
+    steps.sort(key=lambda step: step.at)
+    began = next(step.at for step in steps if step.at)  # an engine may not know when a line was printed
+    return [(f"{max(0.0, step.at - began):.3f} s  {names.get(step.node, step.node)}", step.text) for step in steps]
+
+
+def _describe_access(access: Done) -> str:
+    if access.operation in _PHRASES:
+        return _PHRASES[access.operation]
+    text = printable_text(access.text.strip()) + ("…" if len(access.text) >= QUOTED_BYTES else "")
+    return f"{_VERBS[str(access.operation)]}: {text}" if access.text else f"{_VERBS[str(access.operation)]} nothing"

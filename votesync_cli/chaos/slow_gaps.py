@@ -1,0 +1,90 @@
+"""Says what a run of `chaos --kinds slow` has not tested, why, and what the user can do about it. Does no I/O."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from typing import NamedTuple
+
+from votesync_cli.chaos.lease import Lease, shows_one_waiter
+from votesync_cli.chaos.results import FaultRecord
+from votesync_cli.chaos.slow_machine import SlowTest
+from votesync_cli.chaos.tracer import Tracer
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.result import plural
+from votesync_cli.verify.findings import join_names
+from votesync_cli.verify.run_facts import Ending
+
+_LEASE_LIMITS = "The test used a lease, which sees no reads, no renames, and no writes to a file that stays open."
+
+
+class Coverage(NamedTuple):
+    """A test that has ended, and what has observed it. `names` has the display name of each node."""
+
+    test: SlowTest
+    tracer: Tracer | None
+    lease: Lease | None
+    has_awaited_download: bool
+    has_file_changed: bool
+    names: Mapping[str, str]
+
+    def count_tested_writes(self) -> Counter[str]:
+        """Return how many writes of each node were held in such a way that a second writer would have shown."""
+        is_blind = self.lease and (self.lease.is_ineffective or shows_one_waiter(self.lease.kernel))
+        return Counter() if is_blind else self.test.tested
+
+
+def list_gaps(coverage: Coverage, project: ComposeProject, delays: Sequence[FaultRecord], ending: Ending) -> Iterator[str]:
+    """Yield sentences on what was not tested. The writes come first."""
+    tested = coverage.count_tested_writes()
+    lease = coverage.lease
+    has_finding = bool(coverage.test.finding)
+    if (lease and lease.problem) or not (tested or has_finding):
+        yield f"{'Later writes' if tested else 'Writes'} were not tested. {_explain_untested_writes(coverage, project)}"
+    elif not has_finding:
+        yield from _list_untested_writers(coverage, project)
+        if lease and not project.node_kind.is_built_in:
+            yield _LEASE_LIMITS
+    if lease and coverage.tracer and coverage.tracer.problem not in ("", lease.problem):
+        yield coverage.tracer.problem
+    if reasons := [delay.skipped for delay in delays if delay.skipped]:
+        yield f"{plural(len(reasons), 'pause')} failed: {reasons[0]}"
+    if count := coverage.test.plan.count_long_delays():
+        remedy = f"let the {'clients send' if project.clients else 'nodes write'} more"
+        remedy = "raise --for" if ending == "writing" else remedy
+        yield f"The test ended before {count} of its longer delays. To get those too, {remedy}."
+
+
+def _list_untested_writers(coverage: Coverage, project: ComposeProject) -> Iterator[str]:
+    test = coverage.test
+    writers = [coverage.names.get(node, node) for node in test.history.writers]
+    if len(writers) == 1 and not project.node_kind.is_built_in:
+        yield (
+            f"Only {writers[0]} wrote to {project.output.name}. To test the nodes' turns, mount the file in each of them,"
+            " and let each one write to it within its critical section."
+        )
+    elif others := [name for node, name in coverage.names.items() if node not in test.tested]:
+        yield f"No write of {join_names(others)} was tested."
+
+
+def _explain_untested_writes(coverage: Coverage, project: ComposeProject) -> str:
+    """Return why no write was held, and the remedy if one is known."""
+    lease = coverage.lease
+    if lease and lease.problem:
+        return lease.problem
+    if lease and shows_one_waiter(lease.kernel):
+        return f"Linux {lease.kernel} shows only one of the nodes that wait for a lease. Use Linux 5.13 or newer."
+    if coverage.has_awaited_download and ((lease and lease.was_held) or not coverage.has_file_changed):
+        return f"The test began only after the download of the image {project.python_image}. Add --fresh."
+    if not coverage.has_file_changed and coverage.test.plan.starts_nodes:
+        return f"No container wrote to {project.output.name}. Check that the nodes write to this file, or raise --for."
+    if not coverage.has_file_changed:
+        return "The file did not grow during the test."
+    if coverage.test.history.writers or (lease and lease.was_held and not coverage.test.turns):
+        return "The test ended before it could hold one."
+    if not lease or lease.was_held:
+        return "The nodes may only have set the file up. Let each node write to it several times."
+    reason = "The file seems to stay open, and a lease can hold a write only while a node opens the file."
+    if project.node_kind.is_built_in:
+        return reason
+    return f"{reason} If your nodes keep it open, let them open it for each write, and close it afterwards."

@@ -1,0 +1,273 @@
+"""The decisions of `chaos --kinds slow`: a state machine that takes an event, and returns what to do. Does no I/O.
+
+It holds one node just before its write, and sees whether a second one comes to write too, or reads the value that is about to
+be replaced. The idea of aiming a delay at the shared operation is from TSVD (Li and others, SOSP 2019).
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Literal, NamedTuple
+
+from votesync_cli.chaos.accesses import AccessHistory, Arrived, Done, LostUpdate
+from votesync_cli.chaos.slow_plan import SlowPlan, Write
+from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS
+from votesync_cli.sections.reader import CriticalSection
+
+_TURN_GAP_S = 0.02  # a write that follows the node's previous one so soon belongs to the same turn
+_LATER_WRITE_S = 0.05  # for which the later writes of a turn are held; the last one may come after the lock is released
+_HELD_LATER_WRITES = 3  # of each turn
+_READ_S = 2.0
+_HELD_READS = 3
+_HEAD_START_S = 0.1  # in which the second of two writers can finish its turn before the first one goes on
+_MEETING_LIMIT_S = 15.0  # for the calls of two writers to return
+
+
+class Progress(NamedTuple):
+    """The state of the run. It is also the event that lets time pass."""
+
+    messages: int = 0  # or lines, since the test began
+    place: int = 0  # how many messages the current round has
+    has_rounds: bool = False  # the file is in the assignment's format
+    changed_at: float | None = None  # when the file last changed, unless it is still empty or as the test has found it
+    is_starting: bool = False
+    have_nodes_ended: bool = False
+    have_clients_ended: bool = False
+    has_other_finding: bool = False  # a crash, or a mistake in the file
+
+
+class Release(NamedTuple):
+    """Let a call go on."""
+
+    call: int
+
+
+class BeginDelay(NamedTuple):
+    """Pause a node, or record that its call stays stopped. Either lasts until `EndDelay`, at most so many `seconds`."""
+
+    kind: Literal["write", "read", "pause"]
+    node: str
+    seconds: float
+
+
+class EndDelay(NamedTuple):
+    """End the delay. There is only one at a time."""
+
+
+Action = Release | BeginDelay | EndDelay
+
+
+class TwoWriters(NamedTuple):
+    """The `second` call arrived before the `first` was done. `seen_at` is on the clock of the test."""
+
+    first: Arrived
+    second: Arrived
+    seen_at: float
+
+    def is_confirmed_by(self, sections: Iterable[CriticalSection]) -> bool:
+        """Return whether two nodes were then between their ENTER and their LEAVE."""
+        return len({section.node for section in sections if section.start < self.second.at * 1e6 < section.end}) > 1
+
+
+class _Delay(NamedTuple):
+    kind: str
+    node: str
+    until: float
+
+
+@dataclass(slots=True)
+class _Meeting:
+    writers: TwoWriters
+    unfinished: set[int]
+    release_first_at: float
+
+
+class SlowTest:
+    """A test of these `nodes` for at most so many `seconds` from its first event.
+
+    `turns` counts how often each node has come to write, and `tested` how often it was held and has then written.
+    """
+
+    def __init__(self, nodes: Sequence[str], plan: SlowPlan, seconds: float) -> None:
+        self.plan = plan
+        self.history = AccessHistory()
+        self.turns = Counter[str]()
+        self.tested = Counter[str]()
+        self.finding: TwoWriters | LostUpdate | None = None
+        self.is_over = False
+        self._nodes = nodes
+        self._seconds = seconds
+        self._deadline = math.inf
+        self._now = 0.0
+        self._resumed_at = 0.0  # the end of the last delay
+        self._progress = Progress()
+        self._delay: _Delay | None = None
+        self._meeting: _Meeting | None = None
+        self._waiting: dict[int, Arrived] = {}  # the calls that are not released yet
+        self._writes: dict[int, Arrived] = {}  # the writes that are not done yet
+        self._release_at: dict[int, float] = {}  # of the calls that are held too briefly to be recorded
+        self._held_turns: dict[int, Write] = {}
+        self._later_writes = 0
+        self._held_reads = 0
+
+    def handle_event(self, now: float, event: Arrived | Done | Progress) -> list[Action]:
+        """Return what has to be done after an event."""
+        self._now = now
+        if self._deadline == math.inf:
+            self._deadline = now + self._seconds
+            self._resumed_at = now
+        if isinstance(event, Progress):
+            return list(self._handle_progress(event))
+        if isinstance(event, Done):
+            return list(self._handle_result(event))
+        self._waiting[event.call] = event
+        if self.history.note_arrival(event) and not self.finding:
+            return list(self._handle_write(event))
+        may_hold = not (self._delay or self._meeting or self.finding) and self._held_reads < _HELD_READS
+        if event.operation == "read" and may_hold and self.history.may_be_within_turn(event.node):
+            self._held_reads += 1  # if another node comes to write meanwhile, the read is outside the lock
+            return [self._begin_delay(BeginDelay("read", event.node, _READ_S))]
+        return list(self._release([event.call]))
+
+    def list_open_calls(self) -> list[Arrived]:
+        """Return the calls that still wait, and the writes that are not done."""
+        return list((self._waiting | self._writes).values())
+
+    @property
+    def has_file_stopped(self) -> bool:
+        """Whether the nodes have ended, or have written nothing for long although nobody was delayed."""
+        if self._progress.have_nodes_ended:
+            return True
+        if self._progress.have_clients_ended:  # the nodes may still have messages, if the clients wait for no answers
+            return self._count_quiet_seconds() > STALL_SECONDS
+        return self._count_quiet_seconds() > IDLE_SECONDS and self._progress.changed_at is not None
+
+    def _handle_write(self, write: Arrived) -> Iterator[Action]:
+        first = next((each for each in self._writes.values() if each.node != write.node), None)
+        self._writes[write.call] = write
+        if self._meeting:
+            if write.node == self._meeting.writers.second.node:
+                yield from self._release([write.call])
+            return
+        if first:
+            yield from self._end_delay()
+            self._meeting = _Meeting(TwoWriters(first, write, self._now), {first.call, write.call}, self._now + STALL_SECONDS)
+            yield from self._release([write.call])  # it goes first, so that the file shows the mistake too
+            return
+        if self._delay and self._delay.kind == "read":
+            yield from self._end_delay()
+            yield from self._release([call for call in self._waiting if call not in self._writes])
+        if not self._delay:
+            yield from self._hold_write(write)
+        elif self._delay.kind == "pause":
+            yield from self._release([write.call])
+
+    def _hold_write(self, write: Arrived) -> Iterator[Action]:
+        """Choose the delay of a write while no other delay is active."""
+        last = self.history.last_change
+        follows_own = last is not None and last.node == write.node and write.at - last.at < _TURN_GAP_S
+        is_file_empty = follows_own and last is not None and last.operation == "empty"  # a reader should not meet that for long
+        if follows_own and (self.history.writers or not is_file_empty):
+            self._later_writes += 1
+            if is_file_empty or self._later_writes > _HELD_LATER_WRITES:
+                yield from self._release([write.call])
+            else:
+                self._release_at[write.call] = self._now + _LATER_WRITE_S
+            return
+        self.turns[write.node] += 1
+        self._later_writes = 0
+        index = self._nodes.index(write.node) if write.node in self._nodes else 0
+        turn = Write(index, self._progress.place)
+        delay = self._choose_delay(turn)
+        if delay and delay.kind == "write":
+            self._held_turns[write.call] = turn
+            self.history.last_held[write.node] = write
+            yield self._begin_delay(BeginDelay("write", write.node, _LATER_WRITE_S if is_file_empty else delay.seconds))
+            return
+        if delay:
+            yield self._begin_delay(delay)
+        yield from self._release([write.call])
+
+    def _choose_delay(self, write: Write | None) -> BeginDelay | None:
+        progress = self._progress
+        if self.plan.holds_every_write(self._count_messages(), has_rounds=progress.has_rounds) or progress.is_starting:
+            delay = self.plan.choose_first_hold(write, self._count_messages()) if write else None
+        else:
+            delay = self.plan.choose_delay(write, self._count_messages(), self._count_quiet_seconds())
+        return BeginDelay(delay.kind, self._nodes[delay.node], delay.lasts) if delay else None
+
+    def _handle_result(self, result: Done) -> Iterator[Action]:
+        self._writes.pop(result.call, None)
+        self._release_at.pop(result.call, None)
+        if self._waiting.pop(result.call, None) and self._delay and self._delay[:2] == ("write", result.node):
+            yield from self._end_delay()  # the node was killed
+        if (turn := self._held_turns.pop(result.call, None)) and result.operation:
+            self.plan.writes.append(turn)
+            self.tested[result.node] += 1
+        lost_update = self.history.note_result(result)
+        meeting = self._meeting
+        if meeting and result.call in meeting.unfinished:
+            meeting.unfinished.remove(result.call)
+            meeting.release_first_at = self._now + _HEAD_START_S
+            if not result.operation:
+                yield from self._cancel_meeting()
+            elif not meeting.unfinished:
+                self._meeting = None
+                self.finding = meeting.writers
+        elif lost_update and not meeting:
+            self.finding = self.finding or lost_update
+        if self.finding:
+            self._deadline = min(self._deadline, self._now + _HEAD_START_S)  # to see the rest of the turn
+
+    def _cancel_meeting(self) -> Iterator[Action]:
+        """Go on with the writes that still wait, since one of two calls has turned out to be no write."""
+        self._meeting = None
+        waiting = [self._writes.pop(call) for call in self._waiting if call in self._writes]
+        for write in waiting:
+            yield from self._handle_write(write)
+
+    def _handle_progress(self, progress: Progress) -> Iterator[Action]:
+        self._progress = progress
+        if progress.is_starting and not self.turns:  # a download or a job may come before the nodes
+            self._deadline = self._now + self._seconds
+        if meeting := self._meeting:
+            if self._now >= meeting.release_first_at:
+                yield from self._release([meeting.writers.first.call])
+            self.is_over = self._now > meeting.writers.seen_at + _MEETING_LIMIT_S
+            return
+        if self._delay and (self._now >= self._delay.until or progress.has_other_finding):
+            yield from self._end_delay()
+        if not self._delay:
+            yield from self._release([call for call in self._waiting if self._release_at.get(call, 0.0) <= self._now])
+        if self._now >= self._deadline or progress.has_other_finding:
+            yield from self._end_delay()
+            self.is_over = True
+        elif not (self._delay or self._writes or self.finding or progress.is_starting):
+            has_grown = progress.changed_at is not None and progress.changed_at > self._resumed_at
+            self.is_over = self.has_file_stopped or (has_grown and self.plan.has_covered_enough(self._count_messages()))
+            if has_grown and not self.is_over and (delay := self._choose_delay(None)):
+                yield self._begin_delay(delay)
+
+    def _count_messages(self) -> int:
+        """Return how far the nodes have come. A value that they rewrite has no more lines than before."""
+        return self._progress.messages if self._progress.has_rounds else max(self._progress.messages, self.turns.total())
+
+    def _count_quiet_seconds(self) -> float:
+        return self._now - max(self._resumed_at, self._progress.changed_at or 0.0)
+
+    def _begin_delay(self, delay: BeginDelay) -> BeginDelay:
+        seconds = round(max(0.01, min(delay.seconds, self._deadline - self._now)), 2)
+        self._delay = _Delay(delay.kind, delay.node, self._now + seconds)
+        return delay._replace(seconds=seconds)
+
+    def _end_delay(self) -> Iterator[Action]:
+        if self._delay:
+            self._delay = None
+            self._resumed_at = self._now
+            yield EndDelay()
+
+    def _release(self, calls: Sequence[int]) -> Iterator[Action]:
+        yield from (Release(call) for call in calls if self._waiting.pop(call, None))

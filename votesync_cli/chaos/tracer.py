@@ -1,0 +1,89 @@
+"""Sees and stops each read and write of the shared file in a project's containers, through the program in `tracer_program`."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import select
+from collections.abc import Mapping
+from importlib.resources import files
+from typing import Any
+
+from votesync_cli.chaos.accesses import Arrived, Done
+from votesync_cli.cluster.engines.base import Containers
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.errors import VotesyncError
+
+_START_TIMEOUT_S = 30.0
+_DELAYED_SHARE = 0.3  # of the sends, so that requests cross
+_LONGEST_SEND_DELAY_S = 0.15
+
+
+class Tracer:
+    """An `Observer` with ptrace. It has a `problem` at once if the engine or its kernel refuses that."""
+
+    def __init__(self, containers: Containers, project: ComposeProject, seed: int) -> None:
+        self.problem = ""
+        self._cleanup = contextlib.ExitStack()
+        self._rest = b""
+        self._names: Mapping[str, str] = {}
+        program = files("votesync_cli.chaos").joinpath("tracer_program.py").read_text("utf-8")
+        try:
+            self._connection = self._cleanup.enter_context(containers.run_tracer(project, program))
+        except VotesyncError as error:
+            self.give_up(error.message)
+            return
+        if not self._read_lines(_START_TIMEOUT_S):
+            self.give_up("the tracer has not answered")
+        self._send_request(sends=[seed, _DELAYED_SHARE, _LONGEST_SEND_DELAY_S])
+
+    def follow_containers(self, names: Mapping[str, str]) -> None:
+        """Trace the containers with these IDs, now or once they start. Events have their names."""
+        if names != self._names:
+            self._names = names
+            self._send_request(containers=names)
+
+    def read_events(self, seconds: float) -> list[Arrived | Done]:
+        """Implement `Observer.read_events`."""
+        events: list[Arrived | Done] = []
+        for line in self._read_lines(seconds):
+            if line.pop("event") == "arrived":
+                events.append(Arrived(**line))
+            else:
+                events.append(Done(**line | {"text": line.get("text", "").encode("latin-1")}))
+        return events
+
+    def release_call(self, call: int) -> None:
+        """Implement `Observer.release_call`."""
+        self._send_request(release=call)
+
+    def close(self) -> None:
+        """End the program, upon which the kernel lets all processes go on."""
+        self._cleanup.close()
+
+    def give_up(self, reason: str) -> None:
+        """Close the tracer, and keep the first reason for that as its `problem`."""
+        self.problem = self.problem or f"Tracing is not possible here: {reason.removesuffix('.')}."
+        self.close()
+
+    def _send_request(self, **request: object) -> None:
+        if self.problem:
+            return
+        try:
+            self._connection.sendall(json.dumps(request).encode() + b"\n")
+        except OSError as error:
+            self.give_up(error.strerror or str(error))
+
+    def _read_lines(self, seconds: float) -> list[dict[str, Any]]:
+        if self.problem or not select.select([self._connection], [], [], seconds)[0]:
+            return []
+        try:
+            data = self._connection.recv(65536)
+        except OSError as error:
+            self.give_up(error.strerror or str(error))
+            return []
+        *texts, self._rest = (self._rest + data).split(b"\n")
+        lines = [json.loads(text) for text in texts] if data else [{"error": "the tracer's container has ended"}]
+        if lines and "error" in lines[-1]:
+            self.give_up(lines.pop()["error"])
+        return lines

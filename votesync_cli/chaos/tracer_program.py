@@ -1,0 +1,358 @@
+"""A program that follows the system calls of some containers with ptrace(2), and stops each one that uses the shared file.
+
+An engine runs this text with `python -c` in a container, so it imports nothing of votesync. Its argument is its own mount of
+the file. It changes no memory and no register of a process. It ends with its input, and the kernel then lets every process
+go on.
+
+Input and output are lines of JSON. It takes `{"containers": {ID: NAME}}`, `{"release": CALL}` and `{"sends": [SEED, SHARE,
+SECONDS]}`. It gives `{"ready": true}` or `{"error": TEXT}`, and an `event` when a call has `arrived` and when it is `done`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import ctypes
+import itertools
+import json
+import os
+import random
+import select
+import signal
+import stat
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Any
+
+# The number of each call on x86-64 and on arm64, which lacks the older ones.
+CALL_NUMBERS = {
+    "read": (0, 63),
+    "readv": (19, 65),
+    "pread64": (17, 67),
+    "preadv": (295, 69),
+    "preadv2": (327, 286),
+    "write": (1, 64),
+    "writev": (20, 66),
+    "pwrite64": (18, 68),
+    "pwritev": (296, 70),
+    "pwritev2": (328, 287),
+    "sendfile": (40, 71),
+    "splice": (275, 76),
+    "copy_file_range": (326, 285),
+    "sendto": (44, 206),
+    "sendmsg": (46, 211),
+    "sendmmsg": (307, 269),
+    "ftruncate": (77, 46),
+    "fallocate": (285, 47),
+    "truncate": (76, 45),
+    "creat": (85, None),
+    "open": (2, None),
+    "openat": (257, 56),
+    "openat2": (437, 437),
+    "unlink": (87, None),
+    "unlinkat": (263, 35),
+    "rename": (82, None),
+    "renameat": (264, 38),
+    "renameat2": (316, 276),
+}
+ARCHITECTURES = (0xC000003E, 0xC00000B7)  # AUDIT_ARCH_X86_64 and AUDIT_ARCH_AARCH64
+_CALL_NAMES = {(arch, row[column]): name for name, row in CALL_NUMBERS.items() for column, arch in enumerate(ARCHITECTURES)}
+# Which argument of a call is the descriptor that it reads, or the one that it changes.
+_READ_ARGUMENT = dict.fromkeys(("read", "readv", "pread64", "preadv", "preadv2", "splice", "copy_file_range"), 0)
+_READ_ARGUMENT |= {"sendfile": 1}
+_WRITE_ARGUMENT = dict.fromkeys(("write", "writev", "pwrite64", "pwritev", "pwritev2", "sendto", "sendmsg", "sendmmsg"), 0)
+_WRITE_ARGUMENT |= {"sendfile": 0, "ftruncate": 0, "fallocate": 0, "splice": 2, "copy_file_range": 2}
+_CALLS_WITH_OFFSET = ("pread64", "preadv", "preadv2", "pwrite64", "pwritev", "pwritev2")
+# Which argument is the path that a call changes. In a call with "at" in its name, the one before it is a directory.
+_PATH_ARGUMENT = dict.fromkeys(("truncate", "creat", "open", "unlink"), 0)
+_PATH_ARGUMENT |= {"openat": 1, "openat2": 1, "unlinkat": 1, "rename": 1, "renameat": 3, "renameat2": 3}
+_CALLS_WITH_DIRECTORY = ("openat", "openat2", "unlinkat", "renameat", "renameat2")
+
+_SYSCALL, _SEIZE, _INTERRUPT, _LISTEN, _GET_SYSCALL_INFO = 24, 0x4206, 0x4207, 0x4208, 0x420E
+_OPTIONS = 0x1F  # PTRACE_O_TRACESYSGOOD, and those that follow fork, vfork, clone and exec
+_ENTRY, _EXIT = 1, 2
+_EVENT_STOP = 128
+_WAIT_FOR_THREADS = 0x40000000
+_AT_FDCWD = -100
+_PATH_BYTES = 4096
+_QUOTED_BYTES = 80
+_QUICK_SCAN_S = 0.005  # while a container has no traced process, since it may be about to start
+_SLOW_SCAN_S = 0.2
+_YOUNG_S = 2.0  # for which a new process may still be moved into a container
+_LONGEST_STOP_S = 30.0  # votesync itself may be suspended, or cut off from the engine
+
+
+def call_ptrace(request: int, thread: int, address: int = 0, data: int = 0) -> None:
+    """Call ptrace(2). Raises: OSError; ProcessLookupError if the thread has been killed."""
+    if _libc.ptrace(*map(ctypes.c_long, (request, thread, address, data))) < 0:
+        raise OSError(ctypes.get_errno(), f"ptrace: {os.strerror(ctypes.get_errno())}")
+
+
+def read_call(thread: int) -> Sequence[int]:
+    """Return the `struct ptrace_syscall_info` of a stopped thread, as signed numbers of 64 bits. Raises: OSError."""
+    info = (ctypes.c_int64 * 11)()
+    call_ptrace(_GET_SYSCALL_INFO, thread, ctypes.sizeof(info), ctypes.addressof(info))
+    return info[:]
+
+
+def check_tracing() -> None:
+    """Trace a child, to learn whether the kernel and the engine allow that. Raises: OSError."""
+    if os.uname().nodename not in Path("/proc/self/cgroup").read_text("utf-8"):  # it is the start of the container's ID
+        raise OSError(0, "the engine gives a container no control group, so its processes cannot be told from others")
+    if not (child := os.fork()):
+        signal.pause()
+    try:
+        call_ptrace(_SEIZE, child)
+        call_ptrace(_INTERRUPT, child)
+        os.waitpid(child, 0)
+        if read_call(child)[0] >> 32 & 0xFFFFFFFF not in ARCHITECTURES:  # needs Linux 5.3
+            raise OSError(0, "the processor is neither x86-64 nor arm64")
+    finally:
+        os.kill(child, signal.SIGKILL)
+        os.waitpid(child, 0)
+
+
+def is_same_file(first: str | Path, second: Path) -> bool:
+    """Return whether two paths lead to one file, through whichever mounts."""
+    with contextlib.suppress(OSError):
+        return second.samefile(first)
+    return False
+
+
+def read_memory(thread: int, address: int, size: int) -> bytes:
+    """Return up to so many bytes of a thread's memory. Raises: OSError."""
+    with open(f"/proc/{thread}/mem", "rb", buffering=0) as memory:
+        return os.pread(memory.fileno(), size, max(0, address))
+
+
+def classify_path_call(thread: int, name: str, arguments: Sequence[int], file: Path) -> tuple[str, int] | None:
+    """Return the operation and the offset of a call that names a path, if it changes the file. Raises: OSError."""
+    index = _PATH_ARGUMENT[name]
+    if name.startswith("open"):
+        flags = arguments[index + 1]
+        if name == "openat2":  # the argument is the address of a structure that begins with them
+            flags = int.from_bytes(read_memory(thread, flags, 8), sys.byteorder)
+        if not flags & os.O_TRUNC:
+            return None
+    text = os.fsdecode(read_memory(thread, arguments[index], _PATH_BYTES).partition(b"\0")[0])
+    directory = ctypes.c_int(arguments[index - 1]).value if name in _CALLS_WITH_DIRECTORY else _AT_FDCWD
+    base = "cwd" if directory == _AT_FDCWD else f"fd/{directory}"
+    path = Path(f"/proc/{thread}/{'root' if text.startswith('/') else base}/{text}")
+    is_its_name = path.name == file.name and is_same_file(path.parent, file.parent)  # the file may be missing
+    if name.startswith("rename"):
+        return ("replace", 0) if is_its_name else None
+    if not (is_its_name or (not name.startswith("unlink") and is_same_file(path, file))):
+        return None
+    return ("resize", arguments[1]) if name == "truncate" and arguments[1] else ("empty", 0)
+
+
+def classify_call(thread: int, name: str, arguments: Sequence[int], file: Path) -> tuple[str, int] | None:
+    """Return the operation and the offset of a call that uses the file or sends to a socket. Raises: OSError."""
+    if name in _PATH_ARGUMENT:
+        return classify_path_call(thread, name, arguments, file)
+    for operation, table in ("write", _WRITE_ARGUMENT), ("read", _READ_ARGUMENT):
+        if name not in table:
+            continue
+        descriptor = ctypes.c_int(arguments[table[name]]).value
+        link = Path(f"/proc/{thread}/fd/{descriptor}")
+        mode = link.stat().st_mode
+        if stat.S_ISSOCK(mode) and operation == "write" and descriptor > 2:  # the standard output may be a socket too
+            return "send", 0
+        if not (stat.S_ISREG(mode) and is_same_file(link, file)):
+            continue
+        if name in ("ftruncate", "fallocate"):
+            size = arguments[1] if name == "ftruncate" else file.stat().st_size
+            return "resize" if size or name == "fallocate" else "empty", size
+        _, position, _, flags, *_ = Path(f"/proc/{thread}/fdinfo/{descriptor}").read_text("ascii").split()
+        if operation == "write" and int(flags, 8) & os.O_APPEND:
+            return "append", 0
+        return operation, arguments[3] if name in _CALLS_WITH_OFFSET and arguments[3] >= 0 else int(position)
+    return None
+
+
+def send_line(**fields: object) -> None:
+    """Write a line to votesync."""
+    os.write(1, json.dumps(fields).encode() + b"\n")
+
+
+class Tracer:
+    """The traced threads, and their calls that are not done yet."""
+
+    def __init__(self, file: Path) -> None:
+        self._file = file
+        self._containers: dict[str, str] = {}  # the name for each ID
+        self._names: dict[int, str] = {}  # of the container of each traced thread
+        self._strangers: dict[int, float] = {}  # when each other process was first seen
+        self._calls: dict[int, dict[str, Any]] = {}  # by thread
+        self._stopped_until: dict[int, float] = {}  # by thread
+        self._numbers = itertools.count(1)
+        self._readers: set[str] = set()  # that have read since the last change, so that another read says nothing new
+        self._next_send_delay: dict[str, float] = {}  # the earliest time, by container
+        self._random = random.Random()
+        self._send_share = self._send_seconds = 0.0
+        self._scanned_at = 0.0
+
+    def handle_request(self, request: dict[str, Any]) -> None:
+        """Do what a line of the input says."""
+        if "containers" in request:
+            self._containers = request["containers"]
+            self._strangers.clear()
+        if "sends" in request:
+            seed, self._send_share, self._send_seconds = request["sends"]
+            self._random.seed(seed)
+        for thread, call in self._calls.items():
+            if call["call"] == request.get("release") and thread in self._stopped_until:
+                self._stopped_until[thread] = 0.0
+
+    def advance(self, now: float) -> float:
+        """Attach to new processes, handle all stopped threads, and return the time until there is more to do."""
+        interval = _SLOW_SCAN_S if set(self._containers.values()) <= set(self._names.values()) else _QUICK_SCAN_S
+        if now >= self._scanned_at + interval:
+            self._scan_processes(now)
+        for thread, status in list(_collect_stops()):  # all of them first, so that a busy thread starves no other
+            if not os.WIFSTOPPED(status):
+                self._finish_call(thread, -1)
+                self._names.pop(thread, None)
+                self._stopped_until.pop(thread, None)
+                continue
+            with contextlib.suppress(ProcessLookupError):  # its exit is reported next
+                self._handle_stop(thread, status, now)
+        for thread in [thread for thread, until in self._stopped_until.items() if until <= now]:
+            del self._stopped_until[thread]
+            with contextlib.suppress(ProcessLookupError):
+                call_ptrace(_SYSCALL, thread)
+        return max(0.0, min([self._scanned_at + interval, *self._stopped_until.values()]) - now)
+
+    def _find_container(self, thread: int) -> str:
+        """Return the name of a thread's container, or "" if that is none of the project's."""
+        with contextlib.suppress(OSError):
+            groups = Path(f"/proc/{thread}/cgroup").read_text("utf-8", "replace")
+            # Podman names the group of a container's monitor after the container too.
+            return next((name for key, name in self._containers.items() if key in groups and f"conmon-{key}" not in groups), "")
+        return ""
+
+    def _scan_processes(self, now: float) -> None:
+        is_first = not self._strangers
+        processes = {int(entry) for entry in os.listdir("/proc") if entry.isdecimal()} - self._names.keys()
+        self._strangers = {process: self._strangers.get(process, now) for process in processes}
+        self._scanned_at = now
+        for process in [process for process, seen_at in self._strangers.items() if now < seen_at + _YOUNG_S]:
+            if name := self._find_container(process):
+                self._strangers[process] = now
+                with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # it has exited
+                    self._attach_process(process, name)
+            elif is_first:  # most are old; reading all their groups again and again would take much time
+                self._strangers[process] = now - _YOUNG_S + _SLOW_SCAN_S
+
+    def _attach_process(self, process: int, name: str) -> None:
+        """Trace all threads of a process. Raises: OSError."""
+        if Path(f"/proc/{process}/comm").read_bytes().startswith(b"runc:"):  # it is still setting the container up
+            return
+        tried = set(self._names)
+        while threads := set(map(int, os.listdir(f"/proc/{process}/task"))) - tried:
+            tried |= threads
+            for thread in threads:
+                try:
+                    call_ptrace(_SEIZE, thread, 0, _OPTIONS)
+                    call_ptrace(_INTERRUPT, thread)
+                    self._names[thread] = name
+                except ProcessLookupError:
+                    continue  # this thread has exited, but others may be left
+                except PermissionError as error:
+                    status = Path(f"/proc/{thread}/status").read_text("utf-8", "replace")
+                    if not any(row in status for row in ("State:\tZ", "State:\tX", f"TracerPid:\t{os.getpid()}\n")):
+                        raise OSError(0, f"{name} cannot be traced ({error.strerror})") from None
+
+    def _handle_stop(self, thread: int, status: int, now: float) -> None:
+        """Let a stopped thread go on, now or later. Raises: ProcessLookupError."""
+        if thread not in self._names:  # a traced thread has created it
+            self._names[thread] = self._find_container(thread)
+        cause = os.WSTOPSIG(status)
+        event = status >> 16
+        if cause != signal.SIGTRAP | 0x80:
+            is_suspended = event == _EVENT_STOP and cause != signal.SIGTRAP  # by SIGSTOP or the like
+            call_ptrace(_LISTEN if is_suspended else _SYSCALL, thread, 0, 0 if event else cause)
+            return
+        header, _, _, number, *arguments = read_call(thread)
+        seconds = 0.0
+        if header & 0xFF == _EXIT:
+            self._finish_call(thread, number)
+        elif header & 0xFF == _ENTRY and (name := _CALL_NAMES.get((header >> 32 & 0xFFFFFFFF, number))):
+            seconds = self._begin_call(thread, name, arguments, now)
+        self._stopped_until[thread] = now + seconds
+
+    def _begin_call(self, thread: int, name: str, arguments: Sequence[int], now: float) -> float:
+        """Report a call if it uses the file. Return for how long its thread stays stopped at most."""
+        node = self._names[thread]
+        access = None
+        with contextlib.suppress(OSError):  # a wrong descriptor or address, with which the call fails too
+            access = classify_call(thread, name, arguments, self._file)
+        if not access or (access[0] == "read" and node in self._readers):
+            return 0.0
+        operation, start = access
+        if operation == "send":
+            return self._choose_send_delay(node, now)
+        call = {"call": next(self._numbers), "node": node, "operation": operation}
+        send_line(event="arrived", at=time.time(), **call)
+        self._calls[thread] = call | {"start": start}
+        return _LONGEST_STOP_S
+
+    def _choose_send_delay(self, node: str, now: float) -> float:
+        """Delay a share of the sends, but leave each container half of its time, however much it sends."""
+        if now < self._next_send_delay.get(node, 0.0) or self._random.random() >= self._send_share:
+            return 0.0
+        seconds = self._random.uniform(0, self._send_seconds)
+        self._next_send_delay[node] = now + 2 * seconds
+        return seconds
+
+    def _finish_call(self, thread: int, result: int) -> None:
+        """Report what a thread's call has done, if it was reported to have arrived."""
+        if (call := self._calls.pop(thread, None)) is None:
+            return
+        operation = call["operation"]
+        text = b""
+        size = result if operation in ("read", "write", "append") else None  # otherwise, the whole rest has changed
+        if result < 0 or (size == 0 and operation != "read"):
+            send_line(event="done", at=time.time(), **call | {"operation": None})
+            return
+        self._readers = self._readers | {call["node"]} if operation == "read" else set()
+        with contextlib.suppress(OSError), self._file.open("rb") as stream:  # the call may have removed the file
+            if operation == "append":
+                call["start"] = stream.seek(0, os.SEEK_END) - result
+            text = os.pread(stream.fileno(), _QUOTED_BYTES, call["start"])[:size]
+        send_line(event="done", at=time.time(), size=size, text=text.decode("latin-1"), **call)
+
+
+def _collect_stops() -> Iterator[tuple[int, int]]:
+    with contextlib.suppress(ChildProcessError):  # nothing is traced
+        while (report := os.waitpid(-1, os.WNOHANG | _WAIT_FOR_THREADS))[0]:
+            yield report
+
+
+def trace_until_end_of_input(file: Path) -> None:
+    """Wait for requests and for stopped threads, and handle both. Raises: OSError."""
+    check_tracing()
+    signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGCHLD])
+    stops = _libc.signalfd(-1, (ctypes.c_uint64 * 16)(1 << signal.SIGCHLD - 1), 0)
+    tracer = Tracer(file)
+    send_line(ready=True)
+    rest = b""
+    while True:
+        readable = select.select([0, stops], [], [], tracer.advance(time.monotonic()))[0]
+        if stops in readable:
+            os.read(stops, 4096)
+        if 0 in readable:
+            if not (data := os.read(0, 65536)):
+                return
+            *lines, rest = (rest + data).split(b"\n")
+            for line in lines:
+                tracer.handle_request(json.loads(line))
+
+
+if __name__ == "__main__":
+    _libc = ctypes.CDLL(None, use_errno=True)
+    try:
+        trace_until_end_of_input(Path(sys.argv[1]))
+    except OSError as error:
+        send_line(error=error.strerror)
