@@ -13,6 +13,7 @@ from typing import Literal, NamedTuple
 
 from node_runtime.state_paths import StatePaths
 from votesync_cli.advice import format_command, get_project_flags
+from votesync_cli.cluster.project.declared_file import advise_on_shell_value
 from votesync_cli.cluster.project.node_source import find_source_edits
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import Inconclusive
@@ -137,6 +138,8 @@ def _check_and_explain(run_evidence: RunEvidence, options: CheckOptions) -> tupl
             report = explain_failure(report, text.file, evidence, edits, can_restore=can_restore)
     if report.is_empty and options.target is None and project and (others := describe_other_files(project)):
         report = add_notes(report, Note(others, is_about_run=True, advice=others))
+    elif report.is_empty and project and project.declared_file and (origin := advise_on_shell_value()):
+        report = add_notes(report, Note(origin, is_about_run=True))
     if report.failed and not options.can_advise:
         report = add_notes(report, Note("For advice on a repair, repeat this in the project's directory."))
     lost = [Note(sentence, Weight.DETAIL, is_about_run=True) for sentence in describe_lost_beginning(run_evidence)]

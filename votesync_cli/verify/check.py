@@ -200,8 +200,10 @@ class _Checker:
             return "unread"
         if framing.has_zeros or (framing.blocks and framing.lone_headers):
             return "broken"
-        if framing.unread_messages:
-            return "unread" if framing.unread_messages >= framing.blocks else "broken"
+        if framing.unread_messages >= max(1, framing.blocks):
+            return "unread"
+        if framing.unread_messages > framing.crlf_messages:
+            return "broken"
         if framing.blocks:
             return "extra" if framing.has_unknown_words else ""
         return "unread" if framing.has_unknown_words else "broken"

@@ -22,6 +22,7 @@ CHUNK_SIZE = 64 * 1024
 MAX_LINE = 64 * 1024
 MAX_DIGITS = 19  # of a time, before the decimal point; so many has a Unix time in nanoseconds
 _OTHER_SEPARATOR = b"?"  # in `gaps`, for a line that only resembles a separator
+CRLF_LINE = "the line ends in CR LF instead of LF"
 LONE_HEADER = "a `Container` line without its `Mensagem` line"
 UNKNOWN_LINE = "not a block and not a separator"
 NO_TRAILING_SPACE = "the `Container` line lacks its trailing space"
@@ -265,7 +266,7 @@ class _Scanner:
 
     def _take_line(self, line: bytes) -> Iterator[Malformed]:
         if line.endswith(b"\r"):
-            yield Malformed(self.line, line, "the line ends in CR LF instead of LF")
+            yield Malformed(self.line, line, CRLF_LINE)
             line = line[:-1]
         if self._header is not None:
             if line.startswith(_BODY_PREFIX):

@@ -24,7 +24,7 @@ from votesync_cli.verify.findings import (
     parse_number,
     printable_text,
 )
-from votesync_cli.verify.reader import LONE_HEADER, UNKNOWN_LINE, BlockBatch, FileEnd, IndexedBlock, Malformed
+from votesync_cli.verify.reader import CRLF_LINE, LONE_HEADER, UNKNOWN_LINE, BlockBatch, FileEnd, IndexedBlock, Malformed
 from votesync_cli.verify.verdict import Coverage, Place
 from votesync_cli.verify.wording import NEEDS_ALL_TIMES, NEEDS_BLOCK, NEEDS_ONE_TIME, capitalize, rename_blocks
 
@@ -55,6 +55,7 @@ class FramingChecker:
         self.first_message: tuple[bytes, bytes, bytes] | None = None  # its session, time and text
         self.has_zeros = False
         self.unread_messages = 0  # in malformed lines, so that no other rule sees them
+        self.crlf_messages = 0  # those of them whose line ends in CR LF, which is a difference in format
         self.has_unknown_words = False  # in a malformed line that is neither empty nor only a row of symbols
         self.lone_headers: list[Malformed] = []  # the first ones
         self._last: BlockBatch | None = None
@@ -82,6 +83,7 @@ class FramingChecker:
         """Record malformed lines as violations."""
         self.has_zeros |= b"\0" in malformed.text
         self.unread_messages += b"Mensagem" in malformed.text
+        self.crlf_messages += malformed.reason == CRLF_LINE and b"Mensagem" in malformed.text
         self.has_unknown_words |= malformed.reason == UNKNOWN_LINE and any(map(str.isalnum, printable_text(malformed.text)))
         if malformed.text == SEPARATOR.rstrip():  # one without a block before it
             self.separator_forms.add(SEPARATOR)

@@ -10,7 +10,6 @@ from votesync_cli.evidence.runs.recorded_services import has_other_nodes
 from votesync_cli.evidence.runs.store import RUN_FILE
 from votesync_cli.sections.reader import find_overlaps
 from votesync_cli.verify.check import Evidence
-from votesync_cli.verify.normalize import find_saved_form
 from votesync_cli.verify.verdict import Report, Verdict
 
 _CLOCK_TOLERANCE = 2.0  # seconds between the times of an engine and those of files
@@ -21,10 +20,7 @@ def describe_older_lines(report: Report, run_evidence: RunEvidence, evidence: Ev
     if rules := [verdict.rule for verdict in report.failed if _has_older_line(verdict, run_evidence, evidence)]:
         return f"The first violation of {', '.join(rules)} involves lines from an earlier start."
     if report.size and _has_unrecorded_start(run_evidence):
-        with run_evidence.file.open("rb") as file:
-            if find_saved_form(file):  # that alone explains why no record matches the file
-                return ""
-        return "The last start was not by votesync, so lines may be from an earlier start."
+        return "The last start was not by votesync, or the file was edited, so lines may be from an earlier start."
     first_new = run_evidence.file_history.find_first_new_line()
     return f"The lines before line {first_new} are from an earlier start." if first_new > 1 else ""
 

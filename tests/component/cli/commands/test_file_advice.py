@@ -133,6 +133,13 @@ def test_an_error_says_that_the_value_is_from_the_shell(tmp_path, monkeypatch, v
     assert "shell's" in votesync(tmp_path, "verify", "--engine", "local", code=code).stderr
 
 
+def test_an_empty_file_is_said_to_be_named_by_the_shell(tmp_path, monkeypatch):
+    write_project(tmp_path, [".:/app"])
+    (tmp_path / "visits.log").touch()
+    monkeypatch.setenv("VOTESYNC_OUTPUT", "visits.log")
+    assert "shell's" in votesync(tmp_path, "verify", "--engine", "local", code=3).stdout
+
+
 def start_with_variable(monkeypatch):
     with monkeypatch.context() as shell:
         shell.setenv("VOTESYNC_OUTPUT", "data/book.txt")

@@ -11,6 +11,7 @@ from tests.support.cli import ROOT, votesync
 
 FORMS = [
     pytest.param(lambda text: text.replace("\n", "\r\n").encode(), "CR ?LF", id="CRLF"),
+    pytest.param(lambda text: text.replace("\n", "\r\n", 9).encode(), "CR ?LF", id="CRLF, and later lines of the nodes"),
     pytest.param(lambda text: text.encode("utf-8-sig"), "a byte order mark", id="a BOM"),
     pytest.param(lambda text: text.replace("\n", "\r\n").encode("utf-16"), "UTF-16", id="UTF-16 with CRLF"),
     pytest.param(lambda text: text.encode("utf-16-be"), "UTF-16", id="UTF-16 without a BOM"),
@@ -18,7 +19,7 @@ FORMS = [
     pytest.param(lambda text: text.replace("\n", "\r").encode(), r"with CR\b", id="CR"),
     pytest.param(lambda text: gzip.compress(text.encode()), "gzip", id="gzip"),
 ]
-FALSE_CLAIMS = ("do not cover", "zero bytes", "power cut", "is not in the file", "is broken", "was not by votesync")
+FALSE_CLAIMS = ("do not cover", "zero bytes", "power cut", "is not in the file", "is broken", "not by votesync, so")
 
 
 def save_project(directory, name, convert):
