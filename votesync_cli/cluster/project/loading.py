@@ -9,7 +9,7 @@ from votesync_cli.cluster.project.compose_reading import complete_with_compose, 
 from votesync_cli.cluster.project.declared_file import recall_declared_file
 from votesync_cli.cluster.project.first_members import resolve_fresh_peers
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import ComposeFileError, UsageError
 
 
@@ -27,6 +27,7 @@ def load_project(
         project = _read_files(sources, name, text)
     except NoNodeService:
         if recalled := recall_declared_file(sources, read_project_name(sources, name)):
+            log_suppressed_error()
             with suppress_and_log(UsageError):  # the files have changed since the start
                 return load_project(recalled, name, text, starts_over=starts_over)
         raise
