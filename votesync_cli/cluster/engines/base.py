@@ -286,6 +286,7 @@ class Engine(Protocol):
 
         A directory needs no copy if it `starts_over`, which leaves the old data on the hosts.
         """
+        return
 
     def discard_remote_data(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
         """Erase the data that these services (default: all) have on other hosts, so that `create` starts them empty.
