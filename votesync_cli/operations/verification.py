@@ -112,7 +112,7 @@ def conclude_run(checked: CheckedRun, options: CheckOptions, *, is_about_run: bo
     report = add_outcome(whole if is_about_run else report, run_evidence, evidence, can_advise=options.can_advise)
     # A start that has failed is no part of the run, and a check of the file alone may know less than earlier ones.
     if report.conclusion and not report.failed_start and report.failed == whole.failed:
-        _save_verdict(run_evidence, verdict.with_conclusion(report.conclusion, store.now()), options)
+        _save_verdict(run_evidence, verdict.with_conclusion(report.conclusion.to_json(), store.now()), options)
     return report
 
 
@@ -194,6 +194,8 @@ def _save_verdict(run_evidence: RunEvidence, verdict: RunVerdict, options: Check
     run = run_evidence.run
     if run is None or options.saves == "never" or run_evidence.overrides != NO_OVERRIDES or not StatePaths.around_run(run.path):
         return
-    if options.saves == "always" or run_evidence.read_verdict().shown_word not in ("", verdict.shown_word):
+    stored = run_evidence.read_verdict()
+    differs = (stored.word, stored.conclusion.get("word")) != (verdict.word, verdict.conclusion.get("word"))
+    if options.saves == "always" or (stored.word and differs):
         with store.warn_on_failure("the verdict is not recorded"):
             write_verdict(run.path, verdict, list_private_directories(run_evidence))

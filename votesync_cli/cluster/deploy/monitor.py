@@ -107,7 +107,7 @@ class StartMonitor:
         began = time.monotonic()
         for _ in self.poll():
             nodes = [node for node in self.query_nodes() if node.service not in without]
-            finished = [node for node in nodes if node.state in EXITED_STATES and may_finish(self.project, node.service)]
+            finished = self._list_finished(nodes)
             unmet = unmet_conditions([node for node in nodes if node not in finished])
             # The sockets of a node show that it is alive. One that was waited for or asked may have ended meanwhile.
             are_seen_alive = all(node.ports and node.ports.sockets for node in nodes)
@@ -229,6 +229,13 @@ class StartMonitor:
         if all(node.report.leader is None for node in nodes):
             hint += f" {add_project_flags(RECOVER_HINT)}"
         return hint
+
+    def _list_finished(self, nodes: Sequence[NodeStatus]) -> list[NodeStatus]:
+        """Return the nodes that may have done their work, also if `restart: always` is about to start them again."""
+        observed = self.engine.observe(self.project) if any(node.state == "restarting" for node in nodes) else ()
+        repeating = {each.service for each in observed if each.state == "restarting" and each.exit_code == 0}
+        ended = [node for node in nodes if node.state in EXITED_STATES or node.service in repeating]
+        return [node for node in ended if may_finish(self.project, node.service)]
 
     def check_alive(self, role: str, without: Collection[str] = ()) -> None:
         """For the role "client", check that no client has failed. For "node", check that no other service has exited.

@@ -136,11 +136,15 @@ class RunEvidence:
         directory = self.run.path if self.run else self.directory
         return read_verdict(directory) if directory else RunVerdict()
 
-    def read_chaos_verdict(self) -> Sequence[Row]:
-        """Return what `chaos` has found in the run that the `services` are from, also after `down`."""
+    def read_verdict_of_services(self) -> RunVerdict:
+        """Return what earlier checks have found in the run that the `services` are from, also after `down`."""
         if self.has_recorded_services and not (self.run or self.directory):
-            return read_verdict(self.file_history.checked_runs[-1].path).chaos
-        return self.read_verdict().chaos
+            return read_verdict(self.file_history.checked_runs[-1].path)
+        return self.read_verdict()
+
+    def read_chaos_verdict(self) -> Sequence[Row]:
+        """Return what `chaos` has found in that run."""
+        return self.read_verdict_of_services().chaos
 
     def history_lines(self) -> Iterator[Iterator[bytes]]:
         """Return the lines of each client's history."""

@@ -11,11 +11,14 @@ from votesync_cli.evidence.reading.following import read_file_stamp
 from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS, is_running_client, measure_quiet_seconds
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.printed_errors import find_main_error
+from votesync_cli.verify.conclusion import read_conclusion
 from votesync_cli.verify.run_facts import IdleNode
 
 
 def find_idle_nodes(run_evidence: RunEvidence) -> tuple[list[IdleNode], float]:
     """Return the running nodes and the Unix time of the last write, if that was long ago. Raises: OSError."""
+    if run_evidence.has_recorded_services and (recalled := _recall_idle_nodes(run_evidence)):
+        return recalled, 0.0
     services = run_evidence.services
     clients = [each for each in services if each.role == "client"]
     limit = STALL_SECONDS if clients and not any(map(is_running_client, clients)) else IDLE_SECONDS
@@ -37,8 +40,18 @@ def _read_idle_node(run_evidence: RunEvidence, node: ServiceState) -> IdleNode:
     return IdleNode(node.service, last_line, error_lines, _find_print_time(run_evidence, node, error.message))
 
 
+def _recall_idle_nodes(run_evidence: RunEvidence) -> list[IdleNode]:
+    """Return what a check saw while the nodes ran. A record has the times neither of the last write nor of printed lines."""
+    conclusion = read_conclusion(run_evidence.read_verdict_of_services().conclusion)
+    nodes = []
+    for row in conclusion.idle_nodes if conclusion else ():
+        name, last_line, *error_lines = map(escape_for_terminal, (row.name, row.last_line, *row.error_lines))
+        nodes.append(IdleNode(name, last_line, error_lines, run_evidence.observed_at or 0.0))
+    return nodes
+
+
 def _find_print_time(run_evidence: RunEvidence, node: ServiceState, text: str) -> float:
-    """Return when a node last printed a text, in Unix seconds; 0 if that is not known. A recorded log has no times."""
+    """Return when a node last printed a text, in Unix seconds; 0 if that is not known."""
     if run_evidence.engine and run_evidence.project and not run_evidence.has_recorded_services:
         with suppress_and_log(VotesyncError):
             logged = run_evidence.engine.logs(run_evidence.project, [node.service], follow=False, since=None)

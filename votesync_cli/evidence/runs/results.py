@@ -9,6 +9,7 @@ from typing import Any
 
 from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.cluster.project.services import OUTPUT_FILE
+from votesync_cli.escapes import escape_text
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.prune import PruneCandidate
 from votesync_cli.evidence.runs.store import Run
@@ -40,18 +41,23 @@ class RunSummary:
         verdict = read_verdict(run.path)
         return cls(run, verdict, store.disk_size(run.path), newest is not None and run.name == newest.name)
 
+    @property
+    def word(self) -> str:
+        """What displays call the run; empty if it was never checked. The rules alone would misrepresent the user's nodes."""
+        conclusion = read_conclusion(self.verdict.conclusion)
+        return conclusion.word.value if conclusion else self.verdict.word
+
     def cells(self) -> tuple[str, ...]:
         """Return the row of this run."""
         run = self.run
         messages = "-" if run.messages is None else f"{run.messages:,}"
         state = f"{run.state}*" if run.missing else run.state
-        word = self.verdict.shown_word or "-"
-        return (run.name, run.project, str(run.nodes), run.engine, state, messages, word, format_size(self.size))
+        return (run.name, run.project, str(run.nodes), run.engine, state, messages, self.word or "-", format_size(self.size))
 
     def to_json(self) -> dict[str, Any]:
         """Return the run as `runs --json` prints it."""
         facts = {key: value for key, value in self.run.to_json().items() if key not in _INTERNAL_KEYS}
-        words = {"verdict": self.verdict.word or None, "word": self.verdict.shown_word or None}
+        words = {"verdict": self.verdict.word or None, "word": self.word or None}
         return {**facts, "state": self.run.state, **words, "bytes": self.size, "latest": self.latest}
 
 
@@ -96,8 +102,8 @@ def run_details(
     verdict = summary.verdict
     head = f"Run {run.name} of project {run.project}: {run.nodes} nodes and {run.clients} clients on the {run.engine} engine."
     facts = [*_run_facts(run), *_up_option_facts(settings)]
-    facts.append(("verdict", _describe_verdict(verdict, dict(files).get(OUTPUT_FILE))))
-    facts += _verdict_facts(verdict)
+    facts.append(("verdict", _describe_verdict(summary, dict(files).get(OUTPUT_FILE))))
+    facts += [(name, escape_text(text)) for name, text in _verdict_facts(verdict)]  # an archive may be anybody's
     facts += [("user action", f"{action.get('verb')} {action.get('what')}") for action in actions]
     evidence = Table(("evidence", "files", "bytes"), tuple(_evidence_rows(files)), frozenset({"files", "bytes"}))
     page: list[PagePart] = [
@@ -146,10 +152,11 @@ def _up_option_facts(settings: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
         yield "up options", ", ".join(f"{name}={value}" for name, value in options.items())
 
 
-def _describe_verdict(verdict: RunVerdict, file_size: int | None) -> str:
+def _describe_verdict(summary: RunSummary, file_size: int | None) -> str:
+    verdict = summary.verdict
     if not verdict.to_json():
         return f"none: run {format_command('verify')}"
-    text = f"{verdict.shown_word}, by {verdict.by} at {verdict.at}"
+    text = f"{summary.word}, by {verdict.by} at {verdict.at}"
     checked_size = next((row["size"] for row in verdict.verify if "size" in row), None)
     if checked_size is not None and file_size not in (None, checked_size):
         return f"{text}, when the file had {checked_size:,} bytes"
@@ -157,8 +164,8 @@ def _describe_verdict(verdict: RunVerdict, file_size: int | None) -> str:
 
 
 def _verdict_facts(verdict: RunVerdict) -> Iterator[tuple[str, str]]:
-    if verdict.conclusion:
-        yield "conclusion", verdict.conclusion.summary
+    if conclusion := read_conclusion(verdict.conclusion):
+        yield "conclusion", conclusion.summary
     rules = [row for row in verdict.verify if "rule" in row]
     for status in ("FAIL", "PASS", "NOT CHECKED"):
         names = [str(row["rule"]) for row in rules if row.get("status") == status]

@@ -11,7 +11,7 @@ import hashlib
 import json
 import os
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -19,13 +19,13 @@ from typing import Any
 from votesync_cli.cluster.project.path_text import remove_directories
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.evidence.runs import store
-from votesync_cli.verify.conclusion import Conclusion, read_conclusion
 
 Row = dict[str, Any]  # a line that `verify` or `chaos` prints with --json
 
 _CHUNK_BYTES = 1024 * 1024
 # Once two nodes have written at the same time, that stays true. So a failure of this rule is kept even if the file changes.
 _RULE_ABOUT_NODES = "one-writer"
+_CONCLUSION_KEYS = ("word", "outcome", "outcome_sentence", "heading", "answers", "evidence", "idle_nodes")
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class RunVerdict:
     sha256: str = ""  # of the bytes that the rows of `verify` are about; versions before 0.7.0 did not record it
     by: str = ""
     at: str = ""
-    conclusion: Conclusion | None = None  # of the last check of the user's nodes, until the file changes
+    conclusion: Row = field(default_factory=dict)  # for `read_conclusion`; that of the last check, until the file changes
 
     @property
     def word(self) -> str:
@@ -45,18 +45,12 @@ class RunVerdict:
         return str(_find_totals(self.rows or self.chaos).get("verdict", ""))
 
     @property
-    def shown_word(self) -> str:
-        """What displays call the run. For the user's nodes, the rules alone would misrepresent it."""
-        return self.conclusion.word.value if self.conclusion else self.word
-
-    @property
     def rows(self) -> list[Row]:
         """The verdict in the form of `verify --json`. If only `chaos` found a failure, that is a row of its own."""
         chaos = _find_totals(self.chaos)
-        concluded = self.conclusion.to_json() if self.conclusion else {}
-        totals = _find_totals(self.verify) | concluded
+        totals = _find_totals(self.verify) | self.conclusion
         if chaos.get("verdict") != "FAIL" or totals.get("verdict") == "FAIL":
-            return [row | concluded if "verdict" in row else row for row in self.verify]
+            return [row | self.conclusion if "verdict" in row else row for row in self.verify]
         findings = "; ".join(str(finding).rstrip(".") for finding in chaos.get("wrong", ()))
         failure = make_failure_row("chaos", f"with seed {chaos.get('seed')}: {findings}", "chaos")
         return _join_rows([*_index_rules(self.verify).values(), failure], totals)
@@ -67,18 +61,18 @@ class RunVerdict:
         if command != "chaos":
             merged = replace(self, verify=self._merge_rules(new_rows, sha256), sha256=sha256)
             if (merged.sha256, merged.word) != (self.sha256, self.word):
-                merged = replace(merged, conclusion=None)
+                merged = replace(merged, conclusion={})
         elif _find_totals(self.chaos).get("verdict") == "FAIL":
             return self  # other faults say nothing about those that the cluster did not survive
         else:
-            merged = replace(self, chaos=new_rows, conclusion=read_conclusion(_find_totals(new_rows)))
-        if merged.word != _find_totals(new_rows).get("verdict"):
+            merged = replace(self, chaos=new_rows, conclusion=_pick_conclusion(_find_totals(new_rows)))
+        if merged.word != _find_totals(new_rows).get("verdict") and merged.conclusion in ({}, self.conclusion):
             return merged
         return replace(merged, by=command, at=store.iso_time(moment))
 
-    def with_conclusion(self, conclusion: Conclusion, moment: datetime) -> RunVerdict:
+    def with_conclusion(self, conclusion: Row, moment: datetime) -> RunVerdict:
         """Return the verdict with what `verify` has concluded from its last check."""
-        if conclusion.word == self.shown_word:
+        if conclusion["word"] == self.conclusion.get("word", self.word):
             return replace(self, conclusion=conclusion)
         return replace(self, conclusion=conclusion, by="verify", at=store.iso_time(moment))
 
@@ -98,7 +92,7 @@ class RunVerdict:
     def to_json(self) -> dict[str, Any]:
         """Return the contents of `verdict.json`; nothing if the run was never checked."""
         head = {"verdict": self.word, "by": self.by, "at": self.at, "sha256": self.sha256}
-        body = {"verify": self.verify, "chaos": self.chaos, "conclusion": self.conclusion and self.conclusion.to_json()}
+        body = {"verify": self.verify, "chaos": self.chaos, "conclusion": self.conclusion}
         return {key: value for key, value in {**head, **body}.items() if value}
 
 
@@ -148,7 +142,11 @@ def read_verdict(directory: Path) -> RunVerdict:
     sha256, by, at = (str(data.get(key) or "") for key in ("sha256", "by", "at"))
     chaos = _select_rows(data.get("chaos"))
     fields = data.get("conclusion") or _find_conclusion_of_chaos(chaos, verify)
-    return RunVerdict(verify, chaos, sha256, by, at, read_conclusion(fields) if isinstance(fields, dict) else None)
+    return RunVerdict(verify, chaos, sha256, by, at, _pick_conclusion(fields) if isinstance(fields, dict) else {})
+
+
+def _pick_conclusion(totals: Row) -> Row:
+    return {key: totals[key] for key in _CONCLUSION_KEYS if key in totals}
 
 
 def _find_conclusion_of_chaos(chaos: Sequence[Row], verify: Sequence[Row]) -> Row:
