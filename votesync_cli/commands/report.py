@@ -24,6 +24,7 @@ from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, name_runs
 from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source, find_report_directory
+from votesync_cli.evidence.reading.own_lines import read_own_lines
 from votesync_cli.evidence.reading.stall import describe_stall
 from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import store
@@ -89,7 +90,7 @@ def report(
     if markdown is not None:
         save_page(markdown, [render_markdown(model)])
     shown = model.reword_for_people() if sys.stdout.isatty() else model
-    answers = list_answer_tables(model)
+    answers = list_answer_tables(model, is_brief=shown is not model)
     if shown is model and model.verdict and model.verdict.outcome:  # programs read stdout
         print_progress(render_page_text([*answers, model.verdict.outcome_sentence]).rstrip())
         answers = ()
@@ -131,7 +132,8 @@ def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False) -> 
     model = build_report(run_evidence.title, material, tuple(_report_notes(reader, recording, client_stats)))
     stall = verdict.stall if verdict else describe_stall(run_evidence, find_unanswered(histories, run_evidence.observed_at))
     caveat = [verdict.caveat] if verdict and verdict.caveat else []
-    return replace(model, story=(*other_parts, *model.story, *stall, *caveat))
+    own_lines = [] if has_votes else read_own_lines(run_evidence.file, run_evidence.size)
+    return replace(model, story=(*other_parts, *model.story, *stall, *caveat), own_lines=own_lines)
 
 
 def _check_for_report(found: RunEvidence) -> tuple[RunEvidence, Report | None, Histories | None]:

@@ -43,6 +43,7 @@ _DECLARATIONS = {
     Question.FORMAT: _Declaration("Assignment's format?", "the format", decides=False),
 }
 TITLES = {question: declaration.title for question, declaration in _DECLARATIONS.items()}
+FORMAT_QUESTIONS = (Question.MESSAGES, Question.ORDER, Question.FORMAT)  # only the assignment's format can give them a "yes"
 
 
 class Reply(StrEnum):
@@ -75,7 +76,10 @@ def read_answers(rows: Iterable[Mapping[str, str]]) -> list[Answer]:
     return [Answer(Question(row["question"]), Reply(row["answer"]), str(row["evidence"])) for row in rows]
 
 
-def build_answer_table(answers: Sequence[Answer]) -> Table:
-    """Return a row for each answer."""
-    rows = tuple((TITLES[each.question], each.answer.value, each.evidence) for each in answers)
-    return Table(("question", "answer", "evidence"), rows)
+def build_answer_table(answers: Sequence[Answer], own_format: str = "") -> Table:
+    """Return a row for each answer. With the clause `own_format`, the questions that need the assignment's share the last."""
+    separate = [each for each in answers if not (own_format and each.question in FORMAT_QUESTIONS)]
+    rows = [(TITLES[each.question], each.answer.value, each.evidence) for each in separate]
+    if own_format:
+        rows.append(("Count, order, format?", Reply.NOT_TESTED.value, own_format))
+    return Table(("question", "answer", "evidence"), tuple(rows))

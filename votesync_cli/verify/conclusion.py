@@ -74,6 +74,7 @@ class Conclusion(NamedTuple):
     answers: Sequence[Answer]
     word: Word
     idle_nodes: Sequence[NodeRow] = ()  # if the file has stopped while they run, and may not be whole
+    own_format: str = ""  # a clause about the file, if its format is the only reason why the `FORMAT_QUESTIONS` are not tested
 
     @property
     def summary(self) -> str:
@@ -95,6 +96,7 @@ class Conclusion(NamedTuple):
             "answers": [{name: str(value) for name, value in answer._asdict().items()} for answer in self.answers],
             "evidence": [{"kind": reason.outcome.value, "text": reason.text} for reason in self.evidence],
             "idle_nodes": [node._asdict() for node in self.idle_nodes],
+            "own_format": self.own_format,
         }
 
 
@@ -124,7 +126,9 @@ def read_conclusion(fields: Mapping[str, Any]) -> Conclusion | None:
         word = Word(fields["word"]) if "word" in fields else choose_word(outcome, answers)
         evidence = [Reason(Outcome(row["kind"]), str(row["text"])) for row in fields["evidence"]]
         nodes = [NodeRow(**row) for row in fields.get("idle_nodes", ())]
-        return Conclusion(outcome, str(fields["outcome_sentence"]), evidence, str(fields["heading"]), answers, word, nodes)
+        sentence = str(fields["outcome_sentence"])
+        own_format = str(fields.get("own_format", ""))
+        return Conclusion(outcome, sentence, evidence, str(fields["heading"]), answers, word, nodes, own_format)
     return None
 
 

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 
 from node_runtime.protocol.formatting import join_with_and
 from votesync_cli.result import plural
-from votesync_cli.verify.answers import FAILURES, Answer, Question, Reply
+from votesync_cli.verify.answers import FAILURES, FORMAT_QUESTIONS, Answer, Question, Reply
 from votesync_cli.verify.conclusion import PASSES, Conclusion, NodeRow, Outcome, Reason, Word, choose_word
 from votesync_cli.verify.questions import Finding, Severity, has_stopped_after_error, list_findings, may_hang
 from votesync_cli.verify.run_facts import RunFacts
@@ -56,7 +56,17 @@ def decide_outcome(facts: RunFacts) -> Conclusion:
     evidence = [Reason(_OUTCOMES[each.severity][0], each.text) for each in findings if each.severity is not Severity.NONE]
     sentence = f"{heading}. {text}." if severity is Severity.OLD_CODE else f"{heading}: {text}."
     nodes = list(_describe_idle_nodes(facts))
-    return Conclusion(outcome, sentence, evidence or [Reason(outcome, text)], heading, answers, word, nodes)
+    own_format = _describe_own_format(answers, facts)
+    return Conclusion(outcome, sentence, evidence or [Reason(outcome, text)], heading, answers, word, nodes, own_format)
+
+
+def _describe_own_format(answers: Sequence[Answer], facts: RunFacts) -> str:
+    """Return `Conclusion.own_format`. It is empty if one of those answers has a failure or advice, which need their row."""
+    shared = {each.question: each for each in answers if each.question in FORMAT_QUESTIONS}
+    is_untested = all(each.answer is Reply.NOT_TESTED for each in shared.values())
+    if facts.file.has_own_format and is_untested and shared[Question.ORDER].evidence == facts.file.untested_order:
+        return f"{plural(facts.file.unread_lines, 'line')} in a format of your own"
+    return ""
 
 
 def _describe_idle_nodes(facts: RunFacts) -> Iterator[NodeRow]:

@@ -453,11 +453,14 @@ def _list_outcome_fields(report: Report) -> dict[str, Any]:
     return {**report.outcome_fields, **fields, "nothing_compared": rules}
 
 
-def show_answers(report: Report) -> tuple[Table, ...]:
-    """Return the table of the five answers; nothing for votesync's own nodes, and for code that has not written the file."""
+def show_answers(report: Report, *, is_brief: bool = False) -> tuple[Table, ...]:
+    """Return the table of the five answers; nothing for votesync's own nodes, and for code that has not written the file.
+
+    With `is_brief`, as on a terminal, the questions that a file of the user's own format cannot answer share one row.
+    """
     if report.conclusion is None or report.caveat or report.failed_start:
         return ()
-    return (build_answer_table(report.conclusion.answers),)
+    return (build_answer_table(report.conclusion.answers, report.conclusion.own_format if is_brief else ""),)
 
 
 def _end_with_answers(report: Report) -> Iterator[PagePart]:
@@ -488,7 +491,7 @@ def _describe_outcome(report: Report, rows: Sequence[RuleRow]) -> Iterator[PageP
 
 def show_conclusion(report: Report, *, with_nodes: bool = True) -> tuple[PagePart, ...]:
     """Return the idle nodes, the five answers and what follows from them, or else the outcome in one sentence."""
-    if report.conclusion and (table := show_answers(report)):
+    if report.conclusion and (table := show_answers(report, is_brief=True)):
         nodes = show_idle_nodes(report.conclusion.idle_nodes if with_nodes else ())
         return *nodes, *table, "", f"{report.conclusion.heading}."
     return (report.outcome_sentence,)

@@ -80,6 +80,11 @@ class OwnLineReader:
         return len(data) == _CHUNK_BYTES or (starts_over and limit < _CHUNK_BYTES)
 
 
+def read_own_lines(path: Path, size: int) -> list[OwnLine]:
+    """Return the last lines within `size` bytes, once. Docker mounts a directory for a missing file. Raises: OSError."""
+    return OwnLineReader(path).read_lines(size) if path.is_file() else []
+
+
 def _format_line(line: bytes | bytearray) -> str:
     if len(line) <= MAX_LINE_BYTES:
         text = line.decode(errors="backslashreplace")

@@ -50,9 +50,12 @@ def _blocks(model: RunReport) -> Iterator[str]:
     yield escape_markdown(sentence) if outcome else ""
     yield from (f"*{escape_markdown(note)}*" for note in model.notes)
     if model.outages or model.fault_spans:
-        yield "## Outages and faults"
+        yield "## Delays" if model.has_only_delays and not model.outages else "## Outages and faults"
     yield from _shortened_table(tables.outages_table(model))
     yield from _shortened_table(tables.faults_table(model))
+    if model.own_lines:
+        yield "## The file"
+        yield code_block("\n".join(f"{number:4}  {text}" if number else text for number, text in model.own_lines))
     yield "## Verdict"
     yield markdown_table(tables.rules_table(model))
     failed = model.verdict.failed if model.verdict is not None else ()
@@ -67,6 +70,21 @@ def _blocks(model: RunReport) -> Iterator[str]:
     yield from _missing_notes(model, "file")
     yield "## The run in numbers"
     yield markdown_table(Table(("", "", "measured"), tuple(tables.list_facts(model))))
+    if model.can_time_messages:
+        yield from _speed_blocks(model)
+    if model.has_votes or model.events:
+        yield "## Votes, leaders and events" if model.has_votes else "## Events"
+    yield markdown_table(tables.node_table(model))
+    yield from _shortened_table(tables.leaders_table(model))
+    yield from _shortened_table(tables.events_table(model))
+    yield from _missing_notes(model, "votes")
+    if model.can_time_messages:
+        yield from _fairness_blocks(model)
+    if model.has_votes:
+        yield from _highlight_blocks(model)
+
+
+def _speed_blocks(model: RunReport) -> Iterator[str]:
     yield "## Throughput and latency"
     if model.curves.rate:
         yield f"Messages per second, {escape_markdown(model.curves.rate_source)}:"
@@ -74,20 +92,15 @@ def _blocks(model: RunReport) -> Iterator[str]:
         yield markdown_table(tables.over_time_table(model))
     yield markdown_table(tables.histogram_table(model))
     yield from _missing_notes(model, "votes", "histories")
-    if model.has_votes or model.events:
-        yield "## Votes, leaders and events" if model.has_votes else "## Events"
-    yield markdown_table(tables.node_table(model))
-    yield from _shortened_table(tables.leaders_table(model))
-    yield from _shortened_table(tables.events_table(model))
-    yield from _missing_notes(model, "votes")
+
+
+def _fairness_blocks(model: RunReport) -> Iterator[str]:
     yield "## Fairness of the order"
     yield from map(escape_markdown, tables.order_sentences(model))
     yield from _shortened_table(tables.fairness_table(model))
     if model.order is not None and model.order.messages:
         yield escape_markdown(tables.define_overtaking(model))
     yield from _missing_notes(model, "file", "histories")
-    if model.has_votes:
-        yield from _highlight_blocks(model)
 
 
 def _highlight_blocks(model: RunReport) -> Iterator[str]:

@@ -78,5 +78,6 @@ def _build_subtitle(model: RunReport) -> str:
     parts = []
     if "started" in values:
         parts.append(values["started"])
-    parts += [f"{values[name]} {name}" for name in ("nodes", "clients", "messages", "rounds") if name in values]
+    counted = [name for name in ("nodes", "clients", "messages", "lines", "rounds") if name in values]
+    parts += [f"{values[name]} {name.removesuffix('s') if values[name] == '1' else name}" for name in counted]
     return " · ".join(parts)

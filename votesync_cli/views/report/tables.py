@@ -90,9 +90,9 @@ def describe_outcome(model: RunReport) -> str:
     return " ".join(filter(None, (str(show_conclusion(verdict)[-1]), verdict.older_lines, verdict.next_step)))
 
 
-def list_answer_tables(model: RunReport) -> tuple[Table, ...]:
+def list_answer_tables(model: RunReport, *, is_brief: bool = False) -> tuple[Table, ...]:
     """Return the table of the five answers, if the nodes are the user's."""
-    return show_answers(model.verdict) if model.verdict else ()
+    return show_answers(model.verdict, is_brief=is_brief) if model.verdict else ()
 
 
 def rules_table(model: RunReport) -> Table:
@@ -133,7 +133,10 @@ def _size_facts(model: RunReport) -> Iterator[Fact]:
     policy = {"turns": "each writes its own messages", "winner": "one node writes the whole round"}.get(model.policy, "")
     yield Fact("nodes", str(len(votes.nodes) or ""), policy)
     yield Fact("clients", str(len(model.clients)) if model.clients is not None else "", "sessions with a history")
-    yield Fact("messages", f"{model.messages:,}", "in the file" if verdict is not None else "written")
+    if not model.own_lines:
+        yield Fact("messages", f"{model.messages:,}", "in the file" if verdict is not None else "written")
+    elif line_count := model.own_lines[-1].number:
+        yield Fact("lines", f"{line_count:,}", "in the file, in a format of your own")
     if model.clients is not None:
         sent = sum(row.sent for row in model.clients)
         acked = sum(row.acked - row.late for row in model.clients)
@@ -149,7 +152,7 @@ def _size_facts(model: RunReport) -> Iterator[Fact]:
     round_count = votes.states["written"] + votes.states["decided"]
     if not round_count and verdict is not None:
         round_count = verdict.rounds
-    yield Fact("rounds", f"{round_count:,}", "; ".join(states) or "in the file")
+    yield Fact("rounds", "" if model.own_lines else f"{round_count:,}", "; ".join(states) or "in the file")
     if (sizes := model.per_round) is not None:
         yield Fact("messages per round", f"{sizes.p50:,}", f"median; p99 {sizes.p99:,}, max {sizes.maximum:,}")
     yield Fact("file", f"{verdict.size:,} bytes" if verdict is not None else "")
@@ -180,7 +183,13 @@ def _vote_facts(model: RunReport) -> Iterator[Fact]:
 def _fault_facts(model: RunReport) -> Iterator[Fact]:
     if not model.votes.nodes and not model.fault_spans:
         return
-    faults = Counter(span.kind for span in model.fault_spans if span.kind != "removed" and not span.is_same_fault)
+    delays = Counter(model.names.name(*span.nodes) for span in model.fault_spans if span.is_delay)
+    by_node = ", ".join(f"{count} of {name}" for name, count in sorted(delays.items()))
+    yield Fact("delays", f"{delays.total():,}" if delays else "", f"writes that the slow test held: {by_node}")
+    if model.has_only_delays and not model.outages:
+        return
+    counted = [span for span in model.fault_spans if not (span.kind == "removed" or span.is_same_fault or span.is_delay)]
+    faults = Counter(span.kind for span in counted)
     times = Counter(span.kind for span in model.fault_spans for _ in span.nodes)  # one fault may stop several nodes
     down, paused, removed = times["down"], times["paused"], times["removed"]
     yield Fact("faults", f"{faults.total():,}", ", ".join(f"{count} {kind}" for kind, count in faults.items()))
@@ -317,16 +326,17 @@ def outages_table(model: RunReport) -> ShortenedTable:
 
 def faults_table(model: RunReport) -> ShortenedTable:
     """Return a table with one row per fault, and per time that nodes were out of service."""
+    subject = "delay" if model.has_only_delays else "fault"
     rows = (
         {
             "from": format_time(span.start),
             "for": format_duration(span.end - span.start),
-            "fault": span.title,
-            "then": _ENDINGS.get(span.ending, span.ending),
+            subject: span.title,
+            "then": "" if span.is_delay else _ENDINGS.get(span.ending, span.ending),
         }
         for span in model.fault_spans
     )
-    return _shorten(_build_table(rows, "fault", "then"), MAX_INCIDENT_ROWS)
+    return _shorten(_build_table(rows, subject, "then"), MAX_INCIDENT_ROWS)
 
 
 def events_table(model: RunReport) -> ShortenedTable:

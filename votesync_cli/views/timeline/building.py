@@ -13,7 +13,7 @@ from votesync_cli.cluster.project.compose.file import template_file
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.reading.custom import read_custom_run
 from votesync_cli.evidence.reading.display import RunReader
-from votesync_cli.evidence.reading.own_lines import OwnLineReader
+from votesync_cli.evidence.reading.own_lines import read_own_lines
 from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.evidence.votelog.events import RoundEvent
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
@@ -103,7 +103,7 @@ def render_run_page(reader: RunReader, recording: Recording, verdict: VerdictRow
     rounds = range(min(numbers, default=0), max(numbers, default=-1) + 1)
     page = RecordedPage(timeline, recording.events, rounds, parse_file_rounds(reader.evidence.file_lines()))
     rows = page.build_rows(timeline, recording.rounds_by_offset) if timeline.has_votes else page.build_exchange_rows()
-    own_lines = [] if timeline.has_votes else OwnLineReader(reader.evidence.file).read_lines()
+    own_lines = [] if timeline.has_votes else read_own_lines(reader.evidence.file, reader.evidence.size)
     file = {"path": reader.evidence.declared_name, "ownLines": own_lines}
     return render_page_data({"rounds": rows, **file, **page.finish(reader.evidence.title, verdict)})
 

@@ -228,6 +228,30 @@ def test_critical_sections_are_judged_without_counting_lines_of_the_users_format
     assert (answers["every_message"], answers["one_writer"]) == ("not tested", writers)
 
 
+def test_on_a_terminal_the_questions_that_need_the_assignments_format_share_a_line(lab):
+    lab.project.output.write_bytes(b"line\n" * 12)
+    shown = lab.run("verify", "--no-color", is_terminal=True)
+    assert "Count, order, format? not tested 12 lines in a format of your own" in shown
+    assert "Earliest time first?" not in shown
+    assert len(verify(lab)["answers"]) == 5
+
+
+def test_too_few_lines_keep_their_own_answer(lab):
+    lab.project.output.write_bytes(b"line\n" * 12)
+    facts = RunFacts.from_json(verify(lab)["facts"])._replace(expected_messages=20)
+    assert decide_outcome(facts).own_format == ""
+
+
+def test_the_report_shows_the_lines_as_text_and_counts_no_messages(lab):
+    lab.project.output.write_bytes(b"one\n<b>\x1b[2J```\n")
+    lab.run("report", "--html", "report.html", "--markdown", "report.md")
+    page, markdown = ((lab.project.directory / name).read_text("utf-8") for name in ("report.html", "report.md"))
+    assert r"   2</span>  &lt;b&gt;\x1b[2J```" in page
+    assert ">2 lines</p>" in page
+    assert "````\n   1  one\n   2  <b>\\x1b[2J```\n````" in markdown
+    assert "| messages |" not in markdown
+
+
 def test_every_rule_applies_to_the_assignments_format(lab):
     lab.project.output.write_bytes(file_of([[(0, "0", 200, "1"), (1, "1", 100, "1")]]) + b"hello\n")
     assert verify(lab, code=1)["failed"] == ["framing", "order"]
