@@ -48,11 +48,7 @@ def decide_outcome(facts: RunFacts) -> Conclusion:
     is_idle = severity is Severity.IDLE or (may_hang(facts) and (outcome in PASSES or severity is Severity.IDLE_AFTER_FAULTS))
     word = choose_word(Outcome.NO_MISTAKE if is_calm_lock else outcome, answers, may_hang=is_idle)
     heading = _choose_heading(severity, word, answers, facts, is_calm_lock=is_calm_lock)
-    if outcome in PASSES:  # a success says what it rests on
-        clauses = [each.evidence for each in answers if each.question.decides or each.answer in FAILURES]
-    else:
-        clauses = [each.text for each in findings if each.severity is severity or each.reply in FAILURES]
-    text = "; ".join(clauses)
+    text = "; ".join(_list_clauses(severity, answers, findings))
     evidence = [Reason(_OUTCOMES[each.severity][0], each.text) for each in findings if each.severity is not Severity.NONE]
     sentence = f"{heading}. {text}." if severity is Severity.OLD_CODE else f"{heading}: {text}."
     nodes = list(_describe_idle_nodes(facts))
@@ -67,6 +63,13 @@ def _describe_own_format(answers: Sequence[Answer], facts: RunFacts) -> str:
     if facts.file.has_own_format and is_untested and shared[Question.ORDER].evidence == facts.file.untested_order:
         return f"{plural(facts.file.unread_lines, 'line')} in a format of your own"
     return ""
+
+
+def _list_clauses(severity: Severity, answers: Sequence[Answer], findings: Sequence[Finding]) -> list[str]:
+    """Return what a success rests on, or else the reasons for the outcome and all other failures."""
+    if _OUTCOMES[severity][0] in PASSES:
+        return [each.evidence for each in answers if each.question.decides or each.answer in FAILURES]
+    return [each.text for each in findings if each.severity is severity or each.reply in FAILURES]
 
 
 def _describe_idle_nodes(facts: RunFacts) -> Iterator[NodeRow]:
