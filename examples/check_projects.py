@@ -356,9 +356,8 @@ def explain_time_limit(run: Result, required: int | None, seconds: int) -> Resul
 
 
 def list_failures(answers: Iterable[Answer]) -> list[Answer]:
-    """Return the answers that decide against a run, the worst first. The format does not decide an outcome."""
-    failures = [each for each in answers if each.answer in FAILURES and each.question is not Question.FORMAT]
-    return sorted(failures, key=lambda each: REPLY_RANKS.index(each.answer))
+    """Return the answers that decide against a run, the worst first."""
+    return sorted((each for each in answers if each.is_failure), key=lambda each: REPLY_RANKS.index(each.answer))
 
 
 def read_rows(done: subprocess.CompletedProcess[str]) -> list[Row]:
