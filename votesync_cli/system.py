@@ -53,30 +53,24 @@ def is_open_for_writing(path: os.PathLike[str]) -> bool:
 
     Only Linux tells, and only to root or the file's owner: it refuses a read lease then. Raises: OSError.
     """
-    if sys.platform != "linux":
-        return False
-    import fcntl
-
     with open(path, "rb") as file:
-        return _take_lease(file.fileno(), fcntl.F_RDLCK) == errno.EAGAIN and not _is_on_network(file.fileno())
+        return _take_lease(file.fileno(), is_exclusive=False) == errno.EAGAIN and not _is_on_network(file.fileno())
 
 
 def delay_other_opens(handle: int) -> None:
     """Let every `open` of a file wait until this handle is closed, if the system allows that and no other handle exists."""
-    if sys.platform == "linux":
-        import fcntl
-
-        _take_lease(handle, fcntl.F_WRLCK)
+    _take_lease(handle, is_exclusive=True)
 
 
-def _take_lease(handle: int, kind: int) -> int | None:
+def _take_lease(handle: int, *, is_exclusive: bool) -> int | None:
     """Take a lease until the handle is closed, or return the number of the error. See "Leases" in fcntl(2)."""
-    assert sys.platform == "linux"
+    if sys.platform != "linux":
+        return errno.ENOSYS
     import fcntl
 
     try:
         fcntl.fcntl(handle, fcntl.F_SETSIG, signal.SIGURG)  # which is ignored; the usual SIGIO would end this process
-        fcntl.fcntl(handle, fcntl.F_SETLEASE, kind)
+        fcntl.fcntl(handle, fcntl.F_SETLEASE, fcntl.F_WRLCK if is_exclusive else fcntl.F_RDLCK)
     except OSError as error:
         log_suppressed_error()
         return error.errno
@@ -85,7 +79,6 @@ def _take_lease(handle: int, kind: int) -> int | None:
 
 def _is_on_network(handle: int) -> bool:
     """Return whether a file is on NFS or SMB, which also refuse a lease if their server has not granted one."""
-    assert sys.platform == "linux"
     device = os.fstat(handle).st_dev
     pattern = rf"^\d+ \d+ {os.major(device)}:{os.minor(device)} .* - (nfs|cifs|smb)"
     with open("/proc/self/mountinfo", encoding="utf-8", errors="replace") as mounts:
