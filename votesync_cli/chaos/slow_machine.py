@@ -168,9 +168,11 @@ class SlowTest:
     def _hold_write(self, write: Arrived) -> Iterator[Action]:
         """Choose the delay of a write while no other delay is active."""
         last = self.history.last_change
-        follows_own = last is not None and last.node == write.node and write.at - last.at < _TURN_GAP_S
-        is_file_empty = follows_own and last is not None and last.operation == "empty"  # a reader should not meet that for long
-        if follows_own and (self.history.writers or not is_file_empty):
+        own = last if last and last.node == write.node else None
+        is_soon = own is not None and write.at - own.at < _TURN_GAP_S
+        # A reader should not meet an empty file for long. But a node that appends later may have emptied it only at its start.
+        is_file_empty = own is not None and own.operation == "empty" and (is_soon or write.operation != "append")
+        if (is_soon or is_file_empty) and self.history.writers:
             self._later_writes += 1
             if is_file_empty or self._later_writes > _HELD_LATER_WRITES:
                 yield from self._release([write.call])

@@ -272,7 +272,8 @@ class SlowRun(ChaosRun):
         is_starting = not self._has_started.is_set()
         self.print_news()
         if not self._has_finding and self.read_time() > self._checked_at + _CHECK_INTERVAL_S:
-            self._check_services()
+            if not is_starting:  # `up` watches them, and the engine would answer only once a container has started
+                self._check_services()
             self.engine.fetch_files(self.project)
             self._has_finding = bool(self.unexpected_exits or self.start_errors) or self._has_file_finding()
             self._checked_at = self.read_time()

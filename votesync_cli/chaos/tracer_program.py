@@ -192,12 +192,13 @@ class Tracer:
         self._random = random.Random()
         self._send_share = self._send_seconds = 0.0
         self._scanned_at = 0.0
+        self._next_full_scan = 0.0
 
     def handle_request(self, request: dict[str, Any]) -> None:
         """Do what a line of the input says."""
         if "containers" in request:
             self._containers = request["containers"]
-            self._strangers.clear()
+            self._scanned_at = self._next_full_scan = 0.0
         if "sends" in request:
             seed, self._send_share, self._send_seconds = request["sends"]
             self._random.seed(seed)
@@ -233,17 +234,20 @@ class Tracer:
         return ""
 
     def _scan_processes(self, now: float) -> None:
-        is_first = not self._strangers
+        """Attach to the project's processes. Reading the group of every old process takes too long to do it each time."""
+        first_seen = now if self._strangers else 0.0
         processes = {int(entry) for entry in os.listdir("/proc") if entry.isdecimal()} - self._names.keys()
-        self._strangers = {process: self._strangers.get(process, now) for process in processes}
+        self._strangers = {process: self._strangers.get(process, first_seen) for process in processes}
         self._scanned_at = now
-        for process in [process for process, seen_at in self._strangers.items() if now < seen_at + _YOUNG_S]:
+        if now < self._next_full_scan:
+            processes = {process for process in processes if now < self._strangers[process] + _YOUNG_S}
+        else:
+            self._next_full_scan = now + _YOUNG_S
+        for process in processes:
             if name := self._find_container(process):
                 self._strangers[process] = now
                 with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # it has exited
                     self._attach_process(process, name)
-            elif is_first:  # most are old; reading all their groups again and again would take much time
-                self._strangers[process] = now - _YOUNG_S + _SLOW_SCAN_S
 
     def _attach_process(self, process: int, name: str) -> None:
         """Trace all threads of a process. Raises: OSError."""
