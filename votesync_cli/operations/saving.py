@@ -8,7 +8,7 @@ import shutil
 from collections.abc import Iterable
 from pathlib import Path
 
-from node_runtime.file_system import is_same_path
+from node_runtime.file_system import ignore_refusal, is_same_path
 from votesync_cli.cluster.engines.docker.images.build_context import write_context
 from votesync_cli.cluster.project.ownership import record_owner, require_own_data
 from votesync_cli.cluster.project.project_files import (
@@ -102,10 +102,19 @@ def create_mounted_directories(project: ComposeProject, moved: Iterable[Path | N
             if mount.source not in forbidden and not mount.source.exists():  # what exists may be a single file
                 is_file = project.declared_file is not None and is_same_path(mount.source, project.declared_file)
                 make_directory(project.output.parent if is_file else mount.source, service_user(service))
-                if is_file:  # Docker would create a directory
-                    with translate_os_errors(project.output):
-                        create_empty_file(project.output)
+                if project.declared_file:
+                    _prepare_new_mount(mount.source, project.declared_file)
     record_owner(project)
+
+
+def _prepare_new_mount(source: Path, declared_file: Path) -> None:
+    """Let the nodes write the declared file through a new mount, whichever user their image names. Raises: EnvironmentFault."""
+    with translate_os_errors(source):
+        if is_same_path(source, declared_file):  # Docker would create a directory
+            create_empty_file(declared_file, 0o666)
+        elif is_same_path(source, declared_file.parent):
+            with ignore_refusal():
+                source.chmod(0o777)
 
 
 def _make_certificates(project: ComposeProject) -> None:
