@@ -45,6 +45,7 @@ from votesync_cli.operations.verification import CheckedRun, CheckOptions, check
 from votesync_cli.progress import is_progress_on_terminal, print_note, print_progress, show_status_line
 from votesync_cli.result import PagePart, plural
 from votesync_cli.system import treat_termination_as_interrupt
+from votesync_cli.verify.next_step import show_next_step
 from votesync_cli.verify.outcome import Outcome
 from votesync_cli.verify.run_facts import ChaosFacts, Ending, FileFacts, RunState, is_open_round
 from votesync_cli.verify.verdict import Report, Status, Verdict, show_conclusion
@@ -427,7 +428,7 @@ def _add_explanation(
     advice = advise_next_step(run, seen, Outcome(report.outcome), settings.format_options(), is_fresh=settings.fresh)
     untested = () if seen.tested_writes or seen.two_writers else seen.gaps[:1]  # a pass would mislead without it
     details = (*untested, *violation, "") if untested or violation else ()
-    explanation = (*details, *show_conclusion(report), *advice)
+    explanation = (*details, *show_conclusion(report), *show_next_step(report.advice), *advice)
     outcomes = [finding["kind"] for finding in report.outcome_fields["evidence"]]
     fields = {
         "outcome": report.outcome,

@@ -17,6 +17,7 @@ from votesync_cli.evidence.reading.earlier_starts import describe_failed_start, 
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.idle_nodes import find_idle_nodes
 from votesync_cli.evidence.reading.missing_file import advise_on_missing_output, has_no_messages
+from votesync_cli.evidence.reading.own_lines import is_binary_file
 from votesync_cli.evidence.reading.stall import describe_run, is_running_client
 from votesync_cli.notes import FILE_HAS_STOPPED, Note
 from votesync_cli.verify.check import Evidence
@@ -184,4 +185,7 @@ def gather_facts(report: Report, run_evidence: RunEvidence) -> RunFacts:
         written_at=written_at,
     )
     untested_code = describe_untested_code(report, run_evidence)
-    return RunFacts(summarize_file(report), state, untested_code=untested_code, has_failed_start=bool(report.failed_start))
+    file = summarize_file(report)
+    if file.has_own_format:
+        file = file._replace(is_binary=is_binary_file(run_evidence.file))
+    return RunFacts(file, state, untested_code=untested_code, has_failed_start=bool(report.failed_start))

@@ -11,9 +11,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Literal, NamedTuple
 
+from node_runtime.file_system import is_inside
 from node_runtime.state_paths import StatePaths
 from votesync_cli.advice import format_command, get_project_flags
 from votesync_cli.cluster.project.declared_file import advise_on_shell_value
+from votesync_cli.cluster.project.file_advice import format_declaration
 from votesync_cli.cluster.project.node_source import find_source_edits
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import Inconclusive
@@ -34,8 +36,10 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.notes import Note, Weight
 from votesync_cli.operations.run_outcome import add_outcome, describe_caveat, explain_missing_file
 from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
+from votesync_cli.result import shorten_path
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.edited_source import explain_failure
+from votesync_cli.verify.next_step import NextStep
 from votesync_cli.verify.normalize import normalized_file
 from votesync_cli.verify.outcome import Outcome
 from votesync_cli.verify.verdict import Report, add_notes
@@ -136,6 +140,8 @@ def _check_and_explain(run_evidence: RunEvidence, options: CheckOptions) -> tupl
             edits = find_source_edits(_find_source_dir(run_evidence))
             can_restore = evidence.is_project and not run_evidence.is_remote
             report = explain_failure(report, text.file, evidence, edits, can_restore=can_restore)
+    if project and options.can_advise and options.target is None and report.failed and report.size and not report.blocks:
+        report = replace(report, advice=report.advice or _advise_on_own_format(project))
     if report.is_empty and options.target is None and project and (others := describe_other_files(project)):
         report = add_notes(report, Note(others, is_about_run=True, advice=others))
     elif report.is_empty and project and project.declared_file and (origin := advise_on_shell_value()):
@@ -145,6 +151,17 @@ def _check_and_explain(run_evidence: RunEvidence, options: CheckOptions) -> tupl
     lost = [Note(sentence, Weight.DETAIL, is_about_run=True) for sentence in describe_lost_beginning(run_evidence)]
     caveat = describe_caveat(report, run_evidence, can_advise=options.can_advise)
     return replace(add_notes(report, *lost), caveat=caveat), evidence
+
+
+def _advise_on_own_format(project: ComposeProject) -> str:
+    """Return the line that lets the usual file have any format; "" if this project cannot declare its file, or has done so."""
+    if project.declared_file or not project.node_kind.is_hand_written:
+        return ""
+    if not is_inside(project.output, project.directory):
+        return ""
+    env_file = shorten_path(project.directory / ".env")
+    sentence = f"If the file is meant to have a format of your own, add this line to the end of {env_file}:"
+    return NextStep(sentence, format_declaration(project.output, project.directory))
 
 
 @contextlib.contextmanager

@@ -61,7 +61,7 @@ def _describe_own_format(answers: Sequence[Answer], facts: RunFacts) -> str:
     shared = {each.question: each for each in answers if each.question in FORMAT_QUESTIONS}
     is_untested = all(each.answer is Reply.NOT_TESTED for each in shared.values())
     if facts.file.has_own_format and is_untested and shared[Question.ORDER].evidence == facts.file.untested_order:
-        return f"{plural(facts.file.unread_lines, 'line')} in a format of your own"
+        return f"{facts.file.content} in a format of your own"
     return ""
 
 
@@ -118,7 +118,7 @@ def _choose_heading(severity: Severity, word: Word, answers: Sequence[Answer], f
     if word is Word.POSSIBLE_MISTAKE:
         return _OUTCOMES[Severity.SIGN][1]
     if is_calm_lock and facts.file.has_own_format:
-        heading = f"No mistake found in {plural(facts.file.unread_lines, 'line')}, whose order is not tested"
+        heading = f"No mistake found in {facts.file.content}, whose order is not tested"
     elif is_calm_lock:
         heading = "No mistake found, and there are no rounds to sort"
     elif outcome is Outcome.NO_MISTAKE and chaos:

@@ -238,7 +238,7 @@ def _check_stop(facts: RunFacts, chaos: ChaosFacts) -> Finding:
     if chaos.ending == "stalled":
         clients = ", although clients still ran" if chaos.clients else ""
         untested = f", but not after the last {chaos.untested}" if chaos.untested else ""
-        text = f"the file stopped at {chaos.last_write:.2f} s with {_count_content(file)}{clients}."
+        text = f"the file stopped at {chaos.last_write:.2f} s with {file.content}{clients}."
         text += f" It grew after {plural(chaos.tested, chaos.noun)}{untested}"
     else:
         text = f"after the last {chaos.noun}, the file grew without a message of client {join_names(chaos.lagging_clients)}"
@@ -271,7 +271,7 @@ def check_messages(facts: RunFacts) -> Findings:
         yield Finding(Reply.NO, "the end of the file is missing", Severity.MISTAKE)
     has_ended = not chaos or (chaos.ending in ("finished", "stalled") and not chaos.two_writers)
     if has_ended and facts.expected_messages and not _has_all_messages(facts):
-        count = f"only {_count_content(file)} for" if file.unread_lines else f"{file.messages:,} of"
+        count = f"only {file.content} for" if file.unread_lines else f"{file.messages:,} of"
         text = f"the file has {count} the {facts.expected_messages:,} expected messages"
         if file.is_numbered and not facts.state.running_clients:
             text += ". Their numbers have no gap, so the nodes may have hung while the clients went on"
@@ -305,17 +305,13 @@ def _are_counts_uneven(facts: RunFacts) -> bool:
     return len(set(facts.file.by_client.values())) > 1 and _is_over(facts) and not is_whole
 
 
-def _count_content(file: FileFacts) -> str:
-    return plural(file.unread_lines, "line") if file.unread_lines else plural(file.messages, "message")
-
-
 def _count_messages(facts: RunFacts) -> Finding:
     """Return how many messages there are. That is a yes only if a lost or a repeated one would have been noticed."""
     file = facts.file
     if not file.most_messages:
         text = "the file has no whole message" if file.size else _NOTHING_WRITTEN
         return Finding(Reply.NOT_TESTED, text, Severity.NONE if facts.chaos else Severity.EMPTY_FILE)
-    text = _count_content(file)
+    text = file.content
     if file.unread_lines:
         return Finding(Reply.NOT_TESTED, f"{text}, but only messages in the assignment's format can be counted")
     counts = sorted(file.by_client.values())

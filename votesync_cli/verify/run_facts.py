@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Literal, NamedTuple
 
+from votesync_cli.result import plural
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.rules_sections import MAY_OVERLAP
 from votesync_cli.verify.verdict import Report, Status, Verdict
@@ -47,6 +48,14 @@ class FileFacts(NamedTuple):
     has_extra_text: bool = False  # between the messages, which may be a part of the format or of an overwritten message
     writer_problems: Sequence[str] = ()  # signs of two writers
     has_checked_writers: bool = False  # by the votes or the critical sections that the nodes have printed
+    is_binary: bool = False  # it `has_own_format`, and a number of lines would mean nothing to the user
+
+    @property
+    def content(self) -> str:
+        """How much the file has, in words."""
+        if self.is_binary:
+            return f"{plural(self.size, 'byte')} of binary data"
+        return plural(self.unread_lines, "line") if self.unread_lines else plural(self.messages, "message")
 
     @property
     def most_messages(self) -> int:

@@ -39,14 +39,14 @@ def advise_on_sharing(services: Sequence[Service], directory: Path, declared_fil
 def advise_on_declaring(files: Sequence[Path], directory: Path) -> str:
     """Return how to declare one of these files, with a line for each."""
     which = "one of these files, add its" if files[1:] else "this file, add this"
-    lines = [_format_line(path, directory) for path in files]
+    lines = [format_declaration(path, directory) for path in files]
     return "\n  ".join([f"If your nodes share {which} line to the end of {shorten_path(directory / '.env')}:", *lines])
 
 
 def advise_on_naming(folder: Path, directory: Path) -> str:
     """Return how to declare a file in this folder, whose name votesync does not know."""
     env_file = shorten_path(directory / ".env")
-    line = _format_line(folder / _EXAMPLE_NAME, directory)
+    line = format_declaration(folder / _EXAMPLE_NAME, directory)
     return f"If your nodes share another file, add a line like this, with its path in the project, to {env_file}:\n  {line}"
 
 
@@ -114,7 +114,7 @@ def _list_missing_steps(services: Sequence[Service], directory: Path, declared_f
     if file != declared_file:
         env_file = shorten_path(directory / ".env")
         steps.append(
-            f"Name the file, by its path in the project, at the end of {env_file}:\n     {_format_line(file, directory)}"
+            f"Name the file, by its path in the project, at the end of {env_file}:\n     {format_declaration(file, directory)}"
         )
     return [*steps, f"Run {format_command('chaos --kinds slow')}."]
 
@@ -142,7 +142,7 @@ def _choose_free_target(services: Sequence[Service]) -> str:
     return "/visits" if any(service.other_volumes or service.find_mount("/shared") for service in services) else "/shared"
 
 
-def _format_line(file: Path, directory: Path) -> str:
+def format_declaration(file: Path, directory: Path) -> str:
     """Return the line that declares a file, quoted as Compose reads it. Unlike a shell, it does not join quoted parts."""
     name = Path(find_relative_path(os.path.realpath(file), directory) or file).as_posix()
     value = name if re.fullmatch(r"[\w./+-]+", name) else f'"{name.translate(_ESCAPES)}"'

@@ -85,6 +85,11 @@ def read_own_lines(path: Path, size: int) -> list[OwnLine]:
     return OwnLineReader(path).read_lines(size) if path.is_file() else []
 
 
+def is_binary_file(path: Path) -> bool:
+    """Return whether the displays describe this file, instead of showing its lines. Raises: OSError."""
+    return any(line.number == 0 for line in read_own_lines(path, _BINARY_BYTES))
+
+
 def _format_line(line: bytes | bytearray) -> str:
     if len(line) <= MAX_LINE_BYTES:
         text = line.decode(errors="backslashreplace")

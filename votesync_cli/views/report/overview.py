@@ -33,8 +33,7 @@ def fit_node_names(model: RunReport, nodes: Sequence[int], width: int) -> tuple[
 def make_overview_chart(model: RunReport, width: int, x: Scale, y: Scale, x_label: str) -> Chart:
     """Return a chart with the rows above its axes, and with the outages shaded. The caller draws the throughput, if any."""
     right = width - RIGHT_MARGIN
-    delayed = {node for span in model.fault_spans if span.is_delay for node in span.nodes}
-    lanes = sorted(delayed.union(row.node for row in model.votes.nodes)) if delayed else []
+    lanes = _list_delay_lanes(model)
     lane_names, margin = fit_node_names(model, lanes, width)
     margin = max(margin, LEFT_MARGIN)
 
@@ -80,6 +79,12 @@ def make_overview_chart(model: RunReport, width: int, x: Scale, y: Scale, x_labe
     for outage in model.outages:
         chart.draw_bar("outage", outage.start, outage.end, "")
     return chart
+
+
+def _list_delay_lanes(model: RunReport) -> list[int]:
+    """Return all nodes if any write was delayed, and otherwise none."""
+    delayed = {node for span in model.fault_spans if span.is_delay for node in span.nodes}
+    return sorted(delayed.union(row.node for row in model.votes.nodes)) if delayed else []
 
 
 def _label_inside(bars: Iterable[LabelledBar]) -> Iterable[PlacedBar]:

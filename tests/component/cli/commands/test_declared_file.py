@@ -190,7 +190,8 @@ def test_a_format_of_the_users_is_no_mistake_also_after_down(lab, text):
     lab.project.output.write_bytes(text)
     lab.change_all(state="exited", exit_code=0, may_finish=True)
     assert "All nodes have finished." in lab.run("wait")
-    assert "No mistake found in 3 lines, whose order is not tested." in lab.run("verify", is_terminal=True)
+    content = "9 bytes of binary data" if b"\0" in text else "3 lines"
+    assert f"No mistake found in {content}, whose order is not tested." in lab.run("verify", is_terminal=True)
     assert "table" not in lab.run("tail", "--no-follow", is_terminal=True)
     running = verify(lab)
     recorder.finish_run(lab, lab.project)
@@ -234,6 +235,31 @@ def test_on_a_terminal_the_questions_that_need_the_assignments_format_share_a_li
     assert "Count, order, format? not tested 12 lines in a format of your own" in shown
     assert "Earliest time first?" not in shown
     assert len(verify(lab)["answers"]) == 5
+
+
+def test_a_binary_file_has_bytes_instead_of_lines(lab):
+    lab.project.output.write_bytes(b"SQLite format 3\0\n\n")
+    assert verify(lab)["own_format"] == "18 bytes of binary data in a format of your own"
+
+
+@pytest.mark.parametrize(
+    ("content", "is_advised"),
+    [
+        pytest.param(b"peer 1, visit 0\n", True, id="a log"),
+        pytest.param(b"42", True, id="a counter"),
+        pytest.param(file_of(good_rounds(2)) + b"hello\n", False, id="the assignment's format with a mistake"),
+    ],
+)
+def test_another_format_at_the_usual_path_fails_with_the_line_that_declares_it(tmp_path, monkeypatch, content, is_advised):
+    node = {"image": "peer", "volumes": ["./shared_data:/app/out"]}
+    write_project(tmp_path, {"a": node, "b": node}, name="")
+    (tmp_path / "shared_data").mkdir()
+    lab = open_nodes(tmp_path, monkeypatch)
+    lab.project.output.write_bytes(content)
+    line = "VOTESYNC_OUTPUT=shared_data/output.txt"
+    assert (f"end of .env: {line}" in lab.run("verify", code=1)) == is_advised
+    (tmp_path / ".env").write_text(f"{line}\n", "utf-8")
+    assert line not in lab.run("verify", code=0 if is_advised else 1)
 
 
 def test_too_few_lines_keep_their_own_answer(lab):
