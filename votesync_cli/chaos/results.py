@@ -128,8 +128,9 @@ class ChaosResult:
             f"{load}{logged if self.has_vote_logs else ''}.",
             *(f"FAIL: {what}" for what in self.violations),
             *(f"INCONCLUSIVE: {what}" for what in self.inconclusive_reasons),
+            *filter(None, [reservation]),
             f"{self.verdict}: seed {self.seed}, recorded in {self.record}.",
-            *filter(None, [reservation, self.advice]),
+            *filter(None, [self.advice]),
         )
 
     def to_json(self) -> Iterator[dict[str, Any]]:

@@ -81,5 +81,5 @@ def build_answer_table(answers: Sequence[Answer], own_format: str = "") -> Table
     separate = [each for each in answers if not (own_format and each.question in FORMAT_QUESTIONS)]
     rows = [(TITLES[each.question], each.answer.value, each.evidence) for each in separate]
     if own_format:
-        rows.append(("Count, order, format?", Reply.NOT_TESTED.value, own_format))
+        rows.append((TITLES[Question.FORMAT], Reply.NOT_TESTED.value, f"{own_format}, so no messages are counted or sorted"))
     return Table(("question", "answer", "evidence"), tuple(rows))

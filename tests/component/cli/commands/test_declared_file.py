@@ -232,7 +232,7 @@ def test_critical_sections_are_judged_without_counting_lines_of_the_users_format
 def test_on_a_terminal_the_questions_that_need_the_assignments_format_share_a_line(lab):
     lab.project.output.write_bytes(b"line\n" * 12)
     shown = lab.run("verify", "--no-color", is_terminal=True)
-    assert "Count, order, format? not tested 12 lines in a format of your own" in shown
+    assert "Assignment's format? not tested 12 lines in a format of your own, so no messages are counted or sorted" in shown
     assert "Earliest time first?" not in shown
     assert len(verify(lab)["answers"]) == 5
 

@@ -8,6 +8,7 @@ import pytest
 
 from tests.support.cli import votesync
 from tests.support.printing_nodes import start_project
+from votesync_cli.cluster.deploy.monitor import StartMonitor
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.finders import find_recorded_evidence
@@ -94,6 +95,12 @@ def test_an_exit_with_0_is_no_crash(lab, state, code, runs):
     print_lines(lab, DIED)
     lab.change_all(state=state, exit_code=code, may_finish=True)
     assert read_json(lab, "verify")["answers"][0]["answer"] == runs
+
+
+def test_up_does_not_wait_for_nodes_that_are_restarted_after_a_success(lab):
+    lab.change_all(state="restarting", exit_code=0)
+    nodes = StartMonitor(lab, lab.project, deadline=time.monotonic() + 60).wait_until_ready()
+    assert [node.service for node in nodes] == ["a", "b"]
 
 
 def test_a_terminal_shows_the_traceback_and_the_last_line_of_each_node_as_text(lab):

@@ -255,6 +255,17 @@ def test_a_container_killed_by_the_oom_killer_is_recognized(fake, tmp_path):
     assert (container.state, container.exit_code, container.oom_killed) == ("exited", 137, True)
 
 
+@pytest.mark.parametrize("code", [0, 1])
+def test_a_node_that_is_about_to_be_restarted_has_the_code_of_its_last_exit(fake, tmp_path, code):
+    labels = {"com.docker.compose.container-number": "1", PROJECT: "toy", SERVICE: "cluster_sync_1", WORKING_DIR: str(tmp_path)}
+    state = {"Status": "restarting", "ExitCode": code}
+    config = {"Labels": labels, "Env": ["ID=0"], "Cmd": ["python", "-m", "node_runtime", "node"]}
+    fake.on("GET", "/containers/json", [{"Id": "c1", "State": "restarting", "Labels": labels}])
+    fake.on("GET", "/containers/c1/json", {"Id": "c1", "Config": config, "State": state, "NetworkSettings": {}})
+    [container] = fake.engine().observe(project(tmp_path))
+    assert container.exit_code == code
+
+
 def test_an_unknown_context_is_rejected_instead_of_using_the_default(tmp_path):
     error = connect("", DOCKER_CONTEXT="nosuch")
     assert error.startswith("4 The Docker context nosuch does not exist. | Set DOCKER_CONTEXT to one of `docker context ls`")
