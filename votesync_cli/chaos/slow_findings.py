@@ -17,7 +17,7 @@ _LONG_DELAY_S = 1.0
 _SHORTEST_DELAY_S = 0.01
 _QUOTED_LINES = 3  # that each of the two nodes has printed
 _HELD = "is about to write, and is HELD by the test"
-_VERBS = {"read": "reads", "write": "writes", "append": "appends", "replace": "replaces the file with"}
+_VERBS = {"read": "reads", "write": "writes", "append": "appends", "replace": "replaces the file"}
 _PHRASES = {"empty": "empties the file", "resize": "changes the size of the file", "open": "has written, and closed the file"}
 
 
@@ -79,4 +79,7 @@ def _describe_access(access: Done) -> str:
     if access.operation in _PHRASES:
         return _PHRASES[access.operation]
     text = printable_text(access.text.strip()) + ("…" if len(access.text) >= QUOTED_BYTES else "")
-    return f"{_VERBS[str(access.operation)]}: {text}" if access.text else f"{_VERBS[str(access.operation)]} nothing"
+    verb = _VERBS[str(access.operation)]
+    if access.size == 0:
+        return f"{verb} nothing"
+    return f"{verb}: {text}" if access.text else verb

@@ -171,6 +171,14 @@ def classify_call(thread: int, name: str, arguments: Sequence[int], file: Path) 
     return None
 
 
+def read_beginning(file: Path, offset: int) -> bytes:
+    """Return the first bytes from an offset on. A link is not followed, since it could lead to any file of the host."""
+    if os.path.realpath(file) != str(file):
+        return b""
+    with open(os.open(file, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb", buffering=0) as stream:
+        return os.pread(stream.fileno(), _QUOTED_BYTES, offset)
+
+
 def send_line(**fields: object) -> None:
     """Write a line to votesync."""
     os.write(1, json.dumps(fields).encode() + b"\n")
@@ -321,10 +329,10 @@ class Tracer:
             send_line(event="done", at=time.time(), **call | {"operation": None})
             return
         self._readers = self._readers | {call["node"]} if operation == "read" else set()
-        with contextlib.suppress(OSError), self._file.open("rb") as stream:  # the call may have removed the file
+        with contextlib.suppress(OSError):  # the call may have removed the file
             if operation == "append":
-                call["start"] = stream.seek(0, os.SEEK_END) - result
-            text = os.pread(stream.fileno(), _QUOTED_BYTES, call["start"])[:size]
+                call["start"] = max(0, self._file.stat().st_size - result)
+            text = read_beginning(self._file, call["start"])[:size]
         send_line(event="done", at=time.time(), size=size, text=text.decode("latin-1"), **call)
 
 

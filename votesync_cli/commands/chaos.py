@@ -67,7 +67,7 @@ def chaos(
 
     Examples:
       votesync chaos --for 30s --seed 7    the same faults every time
-      votesync chaos --kinds slow --fresh  do two of your nodes write at once?
+      votesync chaos --kinds slow          do two of your nodes write at once?
     """
     fault_kinds = _parse_kinds(kinds)
     if seed is None:

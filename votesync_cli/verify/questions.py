@@ -375,11 +375,16 @@ def check_writers(facts: RunFacts) -> Findings:
         else:
             yield Finding(Reply.PROBABLY_NOT, f"{chaos.two_writers}. {_name_harmless_cause(chaos)}", Severity.SIGN)
         return
-    gaps = " ".join(chaos.gaps if chaos else ()).removesuffix(".")
     if chaos:
         yield from (Finding(Reply.NOT_TESTED, doubt, Severity.DOUBT) for doubt in chaos.doubts)
         if shortage := _describe_shortage(facts, chaos):
             yield Finding(Reply.NOT_TESTED, shortage, Severity.TOO_FEW_MESSAGES)
+    yield from _check_compared_writers(file, chaos)
+
+
+def _check_compared_writers(file: FileFacts, chaos: ChaosFacts | None) -> Findings:
+    """Yield how well the run would have shown two writers. That is a yes only if the writes of two nodes were compared."""
+    gaps = " ".join(chaos.gaps if chaos else ()).removesuffix(".")
     if chaos and chaos.tested_writers == 1:
         is_all_untested = not (file.has_checked_writers or (file.messages and not file.unread_lines))
         text = f"no two writers could be compared. {gaps}" if gaps else "no two writers could be compared"
@@ -420,8 +425,8 @@ def _describe_shortage(facts: RunFacts, chaos: ChaosFacts) -> str:
         shortage = f"the file grew after only {chaos.tested} of the {chaos.required_delays} delays that a verdict needs"
         if chaos.ending == "finished" and not chaos.tested:
             shortage = f"the {'nodes' if facts.state.needs_no_clients else 'clients'} had finished before the first delay"
-        if chaos.has_started_nodes and not facts.file.size:
-            return "no container wrote to the file. Check that the nodes write to this file, or raise --for"
+        if chaos.has_started_nodes and not (chaos.tested or chaos.writes_by_node):
+            return "no write of any container was seen. Check that the nodes write to this file. If they are slow, raise --for"
         if chaos.has_awaited_download:
             remedy = "The test had to wait for the download of an image. Add --fresh"
         return f"{shortage}. {'Raise --for' if chaos.ending == 'writing' else remedy}"

@@ -274,7 +274,7 @@ def test_a_finding_has_the_steps_of_both_nodes_in_the_order_of_time():
         ("a", "is about to write, and is HELD by the test"),
         ("b", "reads: 100"),
         ("b", "comes to write too"),
-        ("b", "replaces the file with: 120"),
-        ("a", "replaces the file with: 110"),
+        ("b", "replaces the file: 120"),
+        ("a", "replaces the file: 110"),
     ]
     assert steps[1][0] == "0.101 s  a"

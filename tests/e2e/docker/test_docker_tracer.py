@@ -1,0 +1,156 @@
+"""The tracer of the slow test, on real containers."""
+
+import contextlib
+import json
+import os
+from pathlib import Path
+
+import pytest
+
+from tests.e2e.docker.docker_cluster import docker, wipe
+from tests.support.cli import votesync
+from tests.support.waiting import until
+from votesync_cli.chaos.accesses import Arrived
+from votesync_cli.chaos.tracer import Tracer
+from votesync_cli.cluster.engines.context import open_project
+from votesync_cli.global_options import GlobalOptions
+from votesync_cli.programs import find_compose
+
+# Runs the statements of the file `do` once the test has written that, and then creates the file `done`.
+WAITING_NODE = """
+import os, pathlib, shutil, threading, time
+os.chdir("/data")
+while not os.path.exists("do"):
+    time.sleep(0.01)
+exec(open("do").read())
+open("done", "w").close()
+time.sleep(9999)
+"""
+BANK = """
+import fcntl, os, pathlib, time
+balance = pathlib.Path("/data/value")
+open(f"/data/ready-{os.uname().nodename}", "w").close()
+while len(list(balance.parent.glob("ready-*"))) < 2:
+    time.sleep(0.01)
+for turn in range(3):
+    early = balance.read_text() if os.environ["STYLE"] == "reads early" else ""
+    with open("/data/lock", "a") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        balance.with_name("new").write_text(str(int(early or balance.read_text()) + 10))
+        balance.with_name("new").replace(balance)
+"""
+
+
+@pytest.fixture
+def make_project(tmp_path, base_image):
+    """Writes a project whose nodes a and b run a program, and share data/value with the content 100."""
+    if not find_compose()[0]:
+        pytest.skip("Docker Compose is not installed")
+    names = []
+
+    def make(program, **environment):
+        names.append(f"trace{os.getpid()}-{len(names)}")
+        directory = tmp_path / names[-1]
+        (directory / "data").mkdir(parents=True)
+        (directory / "data/value").write_text("100", "utf-8")
+        (directory / ".env").write_text("VOTESYNC_OUTPUT=data/value\n", "utf-8")
+        node = {"image": base_image, "init": True, "environment": environment, "volumes": ["./data:/data"]}
+        commands = {"a": program, "b": program if environment else "import time; time.sleep(9999)"}
+        services = {name: node | {"command": ["python3", "-c", command]} for name, command in commands.items()}
+        (directory / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")
+        return directory
+
+    yield make
+    for name in names:
+        wipe(name)
+
+
+@contextlib.contextmanager
+def trace(directory, statements):
+    """Start a project, let its node a run these statements under the tracer, and yield the tracer."""
+    votesync(directory, "up", "--no-wait")
+    with (
+        contextlib.chdir(directory),
+        open_project(GlobalOptions()) as (engine, project),
+        contextlib.closing(Tracer(engine.containers, project, 1)) as tracer,
+    ):
+        if "control group" in tracer.problem:
+            pytest.skip(tracer.problem)
+        assert tracer.problem == ""
+        tracer.follow_containers(engine.containers.name_containers(project))
+        until(lambda: all(list_tracers(directory.name)), "both nodes are traced")
+        (directory / "data/next").write_text(statements, "utf-8")
+        (directory / "data/next").rename(directory / "data/do")
+        yield tracer
+
+
+def list_tracers(project):
+    """Return the ID of the process that traces each process of a project's nodes, or 0."""
+    ids = docker("ps", "--quiet", "--filter", f"label=com.docker.compose.project={project}", "--filter", "volume=/data").split()
+    pids = [pid for each in ids for pid in docker("top", each, "-eo", "pid").split()[1:]]
+    return [int(Path(f"/proc/{pid}/status").read_text("utf-8").partition("TracerPid:")[2].split()[0]) for pid in pids]
+
+
+def test_each_way_to_use_the_file_is_seen_and_no_other_file(make_project):
+    directory = make_project(WAITING_NODE)
+    steps = [
+        ("open('value').read()", [("read", 0, b"100")]),
+        ("os.write(os.open('/data/value', os.O_WRONLY | os.O_APPEND), b'1')", [("append", 3, b"1")]),
+        ("os.pwrite(os.open('value', os.O_WRONLY), b'22', 1)", [("write", 1, b"22")]),
+        ("os.writev(os.open('value', os.O_WRONLY), [b'3', b'3'])", [("write", 0, b"33")]),
+        ("os.truncate('value', 1)", [("resize", 1, b"")]),
+        ("os.ftruncate(os.open('value', os.O_WRONLY), 0)", [("empty", 0, b"")]),
+        ("pathlib.Path('new').write_text('4'); os.replace('new', 'value')", [("replace", 0, b"4")]),
+        ("pathlib.Path('/tmp/value').write_text('5')", []),
+        ("shutil.copyfile('/tmp/value', 'value')", [("empty", 0, b""), ("write", 0, b"5")]),
+        ("os.system('echo 6 >> value')", [("append", 1, b"6\n")]),
+        ("t = threading.Thread(target=os.unlink, args=['value']); t.start(); t.join()", [("empty", 0, b"")]),
+        ("os.symlink('/etc/passwd', 'new'); os.replace('new', 'value')", [("replace", 0, b"")]),
+    ]
+    seen = []
+    with trace(directory, "\n".join(statement for statement, _ in steps)) as tracer:
+
+        def release_calls():
+            for event in tracer.read_events(0.01):
+                if isinstance(event, Arrived):
+                    tracer.release_call(event.call)
+                elif event.operation:
+                    seen.append((event.operation, event.start, event.text))
+            return len(seen) >= sum(len(expected) for _, expected in steps)
+
+        until(release_calls, "all calls are done")
+    assert seen == [access for _, expected in steps for access in expected]
+
+
+def test_another_project_stays_untraced_and_a_held_node_goes_on_when_the_helper_is_killed(make_project):
+    other = make_project(WAITING_NODE)
+    votesync(other, "up", "--no-wait")
+    directory = make_project(WAITING_NODE)
+    with trace(directory, "open('value', 'a').write('1')") as tracer:
+        until(lambda: tracer.read_events(0.01), "the write is held")
+        assert set(list_tracers(other.name)) == {0}
+        assert (directory / "data/value").read_text("utf-8") == "100"
+        docker("kill", docker("ps", "--quiet", "--filter", f"name={directory.name}-votesync-tracer").strip())
+        until(lambda: (directory / "data/done").exists(), "the node goes on")
+        until(lambda: tracer.read_events(0.01) or tracer.problem, "the end of the helper is noticed")
+    assert (directory / "data/value").read_text("utf-8") == "1001"
+    assert set(list_tracers(directory.name)) == {0}
+
+
+def run_slow_test(directory, code):
+    done = votesync(directory, "chaos", "--kinds", "slow", "--for", "600s", "--json", code=code)
+    return json.loads(done.stdout.splitlines()[-1])
+
+
+def test_a_bank_is_tested_with_its_balance_and_stopped_afterwards(make_project):
+    directory = make_project(BANK, STYLE="correct")
+    assert run_slow_test(directory, 0)["outcome"] == "no-mistake"
+    assert (directory / "data/value").read_text("utf-8") == "160"
+    assert not docker("ps", "--all", "--quiet", "--filter", f"name={directory.name}-[ab]-").strip()
+
+
+def test_a_bank_that_reads_before_its_lock_loses_an_update(make_project):
+    verdict = run_slow_test(make_project(BANK, STYLE="reads early"), 3)
+    assert verdict["outcome"] == "possible-mistake"
+    assert "an update was lost" in verdict["outcome_sentence"]
+    assert any("HELD by the test" in line for line in verdict["violation"])
