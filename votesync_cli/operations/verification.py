@@ -140,6 +140,12 @@ def _check_and_explain(run_evidence: RunEvidence, options: CheckOptions) -> tupl
             edits = find_source_edits(_find_source_dir(run_evidence))
             can_restore = evidence.is_project and not run_evidence.is_remote
             report = explain_failure(report, text.file, evidence, edits, can_restore=can_restore)
+    return _add_advice(report, run_evidence, options), evidence
+
+
+def _add_advice(report: Report, run_evidence: RunEvidence, options: CheckOptions) -> Report:
+    """Return the report with what the project and its runs add to the check of the file."""
+    project = run_evidence.project
     if project and options.can_advise and options.target is None and report.failed and report.size and not report.blocks:
         report = replace(report, advice=report.advice or _advise_on_own_format(project))
     if report.is_empty and options.target is None and project and (others := describe_other_files(project)):
@@ -150,7 +156,7 @@ def _check_and_explain(run_evidence: RunEvidence, options: CheckOptions) -> tupl
         report = add_notes(report, Note("For advice on a repair, repeat this in the project's directory."))
     lost = [Note(sentence, Weight.DETAIL, is_about_run=True) for sentence in describe_lost_beginning(run_evidence)]
     caveat = describe_caveat(report, run_evidence, can_advise=options.can_advise)
-    return replace(add_notes(report, *lost), caveat=caveat), evidence
+    return replace(add_notes(report, *lost), caveat=caveat)
 
 
 def _advise_on_own_format(project: ComposeProject) -> str:
