@@ -103,8 +103,10 @@ def render_run_page(reader: RunReader, recording: Recording, verdict: VerdictRow
     rounds = range(min(numbers, default=0), max(numbers, default=-1) + 1)
     page = RecordedPage(timeline, recording.events, rounds, parse_file_rounds(reader.evidence.file_lines()))
     rows = page.build_rows(timeline, recording.rounds_by_offset) if timeline.has_votes else page.build_exchange_rows()
-    own_lines = [] if timeline.has_votes else read_own_lines(reader.evidence.file, reader.evidence.size)
-    file = {"path": reader.evidence.declared_name, "ownLines": own_lines}
+    evidence = reader.evidence
+    file = {}
+    if not timeline.has_votes:
+        file = {"path": evidence.declared_name, "ownLines": read_own_lines(evidence.file, evidence.size)}
     return render_page_data({"rounds": rows, **file, **page.finish(reader.evidence.title, verdict)})
 
 
