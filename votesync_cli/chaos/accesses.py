@@ -72,6 +72,7 @@ class _Reading:
     read: Done
     is_between_turns: bool  # another node has come to write since the reader's own last write
     missed: list[Done] = field(default_factory=list)
+    has_emptied: bool = False  # since the read, so its next write replaces everything
 
 
 class AccessHistory:
@@ -84,6 +85,7 @@ class AccessHistory:
         self.writers: set[str] = set()
         self.has_read_before_write = False
         self._latest_writer = ""  # it may still be waiting
+        self._last_texts: dict[str, bytes] = {}  # that each node has written
         self._overwriters: set[str] = set()
         self._readings: dict[str, _Reading] = {}
         self._initializers: set[str] = set()
@@ -122,9 +124,12 @@ class AccessHistory:
         if event.call in self._setup_calls:
             return None
         lost = self._find_lost_update(event)
-        if event.operation != "empty":  # the write that follows still rests on the read
+        if event.operation == "empty" and event.node in self._readings:
+            self._readings[event.node].has_emptied = True
+        elif event.operation != "empty":
             self._readings.pop(event.node, None)
             self.writers.add(event.node)
+            self._last_texts[event.node] = event.text
         if event.operation != "append":
             self._overwriters.add(event.node)
         for node, reading in self._readings.items():
@@ -137,12 +142,16 @@ class AccessHistory:
 
         A read may have another purpose. One that follows the node's own write within its turn may only check that. One before
         its first turn may only show the file, so that counts only if the node writes just what the other one has written.
+        And a node that writes the same text as last time, such as its name, has not used what it read.
         """
         reading = self._readings.get(write.node)
-        missed = [each for each in reading.missed if write.overwrites(each)] if reading else []
-        if not (reading and missed):
+        missed = [each for each in reading.missed if reading.has_emptied or write.overwrites(each)] if reading else []
+        is_whole = 0 < len(write.text) < QUOTED_BYTES
+        if not (reading and missed) or write.operation == "empty":  # the write that follows shows the text
             return None
-        is_repeated = 0 < len(write.text) < QUOTED_BYTES and missed[-1].text == write.text != reading.read.text
+        if is_whole and write.text == self._last_texts.get(write.node):
+            return None
+        is_repeated = is_whole and missed[-1].text == write.text != reading.read.text
         if reading.is_between_turns or (write.node not in self.writers and is_repeated):
             return LostUpdate(reading.read, missed[-1], write)
         return None

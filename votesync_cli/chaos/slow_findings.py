@@ -38,7 +38,8 @@ def describe_finding(finding: TwoWriters | LostUpdate, names: Mapping[str, str],
     """Return a clause with the two nodes, by these display `names`, and with the one of the `delays` that has led to it."""
     first, second = (names.get(node, node) for node in list_involved_nodes(finding))
     if isinstance(finding, LostUpdate):
-        return f"an update was lost: {first} read the file, then {second} wrote it, and {first} overwrote that without reading"
+        steps = f"{first} read the file, then {second} wrote it, and {first} overwrote that without reading it again"
+        return f"an update seems lost: {steps}"
     seconds = max(_SHORTEST_DELAY_S, finding.second.at - finding.first.at)
     arrival = f"{second} {'opened the file for writing' if finding.second.operation == 'open' else 'came to write'} too"
     text = f"while a write of {first} was delayed by {seconds:.2f} s, {arrival}"

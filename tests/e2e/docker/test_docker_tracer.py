@@ -152,5 +152,5 @@ def test_a_bank_is_tested_with_its_balance_and_stopped_afterwards(make_project):
 def test_a_bank_that_reads_before_its_lock_loses_an_update(make_project):
     verdict = run_slow_test(make_project(BANK, STYLE="reads early"), 3)
     assert verdict["outcome"] == "possible-mistake"
-    assert "an update was lost" in verdict["outcome_sentence"]
+    assert "an update seems lost" in verdict["outcome_sentence"]
     assert any("HELD by the test" in line for line in verdict["violation"])

@@ -155,13 +155,14 @@ def test_a_read_right_after_the_nodes_own_write_is_held_until_another_node_comes
     assert actions == [EndDelay(), Release(read.call), BeginDelay("write", "b", 2.0)]
     run.finish(read, "2")
     run.finish(write)
-    assert isinstance(run.play("b write 3 | a empty"), LostUpdate)
+    assert isinstance(run.play("b write 3 | a empty; a write 3"), LostUpdate)
 
 
 WARM_UP = "a read 0; a empty; a write 1 | b read 1; b empty; b write 2 | "
 LOST = {
-    "reads before it takes the lock": WARM_UP + "a read 2 | b read 2; b empty; b write 5 | a empty",
+    "reads before it takes the lock": WARM_UP + "a read 2 | b read 2; b empty; b write 5 | a empty; a write 3",
     "replaces the file by a rename": WARM_UP + "a read 2 | b read 2; b replace 5 | a replace 3",
+    "empties the file, and appends the new value": WARM_UP + "a read 2 | b read 2; b write 5 | a empty; a append 3",
     "writes in place": WARM_UP + "a read 2 | b read 2; b write 5 | a write 3",
     "keeps the value from its start": "a read 100 | b read 100 | a empty; a write 110 | b empty; b write 110",
 }
@@ -173,6 +174,7 @@ CORRECT = {
     "shows the value once, then gets it with a token": "a read 1 | b read 1 | a write 2 | b write 3 | a write 4 | b write 5",
     "checks its own write within the lock": "a write a; a read a | b write b; b read b | " * 3 + "a write a",
     "shows all records, and rewrites only its own": WARM_UP + "a read 2 | b write y 10 | a write x 20",
+    "shows who was last, then writes its own name": "a read - | a write a | b write b | a read b | b write b | a write a",
     "all nodes write the first value": "a write 0 | b write 0 | a read 0; a write 1 | b read 1; b write 2",
 }
 
