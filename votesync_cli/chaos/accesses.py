@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections import defaultdict, deque
+from collections import Counter, defaultdict, deque
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple, Protocol
 
@@ -84,6 +84,8 @@ class AccessHistory:
         self.last_change: Done | None = None
         self.writers: set[str] = set()
         self.has_read_before_write = False
+        self.blind_writes = Counter[str]()  # by node: how often it has replaced another's write that it had not read
+        self._informed: set[str] = set()  # the nodes that have read or made the last write
         self._latest_writer = ""  # it may still be waiting
         self._last_texts: dict[str, bytes] = {}  # that each node has written
         self._overwriters: set[str] = set()
@@ -119,10 +121,15 @@ class AccessHistory:
         if event.operation == "read":
             self.has_read_before_write |= not (self.writers or self._initializers)
             self._readings[event.node] = _Reading(event, event.node in self.writers and event.node != self._latest_writer)
+            self._informed.add(event.node)
             return None
+        previous = self.last_change
         self.last_change = event
         if event.call in self._setup_calls:
             return None
+        if self.writers and event.node not in self._informed and previous and previous.text and event.overwrites(previous):
+            self.blind_writes[event.node] += 1
+        self._informed = {event.node}
         lost = self._find_lost_update(event)
         if event.operation == "empty" and event.node in self._readings:
             self._readings[event.node].has_emptied = True

@@ -43,6 +43,12 @@ def list_gaps(coverage: Coverage, project: ComposeProject, delays: Sequence[Faul
         yield f"{'Later writes' if tested else 'Writes'} were not tested. {_explain_untested_writes(coverage, project)}"
     elif not has_finding:
         yield from _list_untested_writers(coverage, project)
+        if blind := coverage.test.history.blind_writes:
+            nodes = join_names(sorted(coverage.names.get(node, node) for node in blind))
+            yield (
+                f"But {nodes} overwrote another node's write without reading it first ({plural(blind.total(), 'time')})."
+                " Those updates are lost, unless the nodes learn the value in another way."
+            )
         if lease and not project.node_kind.is_built_in:
             yield _LEASE_LIMITS
     if lease and coverage.tracer and coverage.tracer.problem not in ("", lease.problem):

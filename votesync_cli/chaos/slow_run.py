@@ -139,7 +139,7 @@ class SlowRun(ChaosRun):
 
     def wait_for_round(self, limit: float) -> Ending:
         """Wait as after other faults, but only briefly after a finding. A file of another format has no rounds to wait for."""
-        if self.starts_nodes and self.growth.sizes[-1] and not self.growth.count_messages():
+        if self.starts_nodes and self._has_content() and not self.growth.count_messages():
             return self._describe_ending()
         if not (self._has_finding and self.growth.has_ended_round(self.growth.times[0])):
             return super().wait_for_round(limit)
@@ -286,7 +286,7 @@ class SlowRun(ChaosRun):
             messages=entries - self._earlier_entries,
             place=growth.count_open_messages() if has_rounds else 0,
             has_rounds=has_rounds,
-            changed_at=None if is_untouched or not growth.sizes[-1] else growth.times[-1],
+            changed_at=None if is_untouched or not self._has_content() else growth.times[-1],
             is_starting=is_starting,
             have_nodes_ended=self.have_nodes_ended,
             have_clients_ended=self.have_clients_ended,
@@ -367,9 +367,13 @@ class SlowRun(ChaosRun):
     def _count_tested_faults(self) -> int:
         return max(super()._count_tested_faults(), self._test.tested.total())
 
+    def _has_content(self) -> bool:
+        """Return whether the file has any content, or the nodes have written some and emptied it again."""
+        return bool(self.growth.sizes[-1] or self._test.history.writers)
+
     def _may_need_content(self) -> bool:
         """Return whether a node may have crashed because its declared file is empty."""
-        return bool(self.project.declared_file and self.unexpected_exits and not self.growth.sizes[-1])
+        return bool(self.project.declared_file and self.unexpected_exits and not self._has_content())
 
     def _mention_empty_file(self) -> None:
         if self._may_need_content():

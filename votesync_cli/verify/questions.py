@@ -310,6 +310,8 @@ def _count_messages(facts: RunFacts) -> Finding:
     file = facts.file
     if not file.most_messages:
         text = "the file has no whole message" if file.size else _NOTHING_WRITTEN
+        if facts.chaos and facts.chaos.tested_writes and not file.size:
+            text = "the nodes have emptied the file again"
         return Finding(Reply.NOT_TESTED, text, Severity.NONE if facts.chaos else Severity.EMPTY_FILE)
     text = file.content
     if file.unread_lines:
@@ -394,7 +396,7 @@ def _check_compared_writers(file: FileFacts, chaos: ChaosFacts | None) -> Findin
         yield Finding(Reply.NOT_TESTED, f"{text}. {gaps}" if gaps else text)
     elif chaos and chaos.tested_writes:
         writers = f" of {plural(chaos.tested_writers, 'node')}" if chaos.tested_writers else ""  # older records lack it
-        seen = "came to write, and no update was lost" if chaos.is_traced else "opened the file for writing"
+        seen = "came to write" if chaos.is_traced else "opened the file for writing"
         text = f"in {plural(chaos.tested_writes, 'tested write')}{writers}, no second node {seen}"
         yield Finding(Reply.YES, f"{text}. {gaps}" if gaps else text)
     elif gaps:
@@ -438,7 +440,8 @@ def _describe_shortage(facts: RunFacts, chaos: ChaosFacts) -> str:
             f"{cause} before the first {chaos.noun} ended. Each client has to send at least {chaos.minimum} messages"
             " while chaos runs, for example 200 that are 0.2 s apart"
         )
-    return "" if facts.file.unread_lines else _describe_missing_load(facts.file, chaos)
+    has_no_messages = facts.file.unread_lines or (chaos.tested_writes and facts.state.needs_no_clients and not facts.file.size)
+    return "" if has_no_messages else _describe_missing_load(facts.file, chaos)
 
 
 def _describe_missing_load(file: FileFacts, chaos: ChaosFacts) -> str:

@@ -189,6 +189,21 @@ def test_correct_programs_that_come_close_to_a_lost_update_pass(script):
     assert Transcript().play(script) is None
 
 
+@pytest.mark.parametrize(
+    ("script", "counts"),
+    [
+        pytest.param(WARM_UP + "a empty; a write 9 | b write 8", {"a": 1, "b": 1}, id="each node keeps its own copy"),
+        pytest.param(WARM_UP + "a read 2; a write 3 | a write 4", {}, id="each node reads the last write of the other"),
+        pytest.param("a append 1 | b append 2 | a write 3 1", {"a": 1}, id="a node has found the end outside the lock"),
+        pytest.param("a append 1 | b append 2 | a append 3", {}, id="the nodes append"),
+    ],
+)
+def test_writes_that_replace_an_unread_one_are_counted(script, counts):
+    run = Transcript()
+    assert run.play(script) is None
+    assert run.test.history.blind_writes == counts
+
+
 def test_a_program_that_first_writes_after_half_a_minute_is_waited_for():
     run = Transcript()
     run.wait(30)

@@ -51,6 +51,7 @@ def test_without_a_lease_the_long_delays_are_pauses():
 ROUNDS = summarize_file(Report("file", 999, 60, 20, 3, 0.0, ()))._replace(has_compared=True)
 LOCK = ROUNDS._replace(rounds=60, has_compared=False, untested_order="each round has only one message")
 OWN = LOCK._replace(messages=0, rounds=0, senders=0, unread_lines=20, has_own_format=True)
+EMPTIED = OWN._replace(size=0, unread_lines=0, has_own_format=False)
 SLOW = ChaosFacts("writing", "delay", tested=30, clients=3, written=50, minimum=1, required_delays=3, tested_writes=20)
 SLOW = SLOW._replace(delays_writes=True)
 STALLED = {"ending": "stalled"}
@@ -84,6 +85,13 @@ def test_the_outcome_says_only_what_was_seen(file, facts, outcome, words):
     conclusion = decide_outcome(RunFacts(file, RunState(), SLOW._replace(**facts)))
     assert conclusion.outcome == outcome
     assert words in conclusion.sentence
+
+
+def test_nodes_that_leave_their_file_empty_have_written_all_the_same():
+    chaos = SLOW._replace(ending="finished", clients=0, written=0, tested_writers=3)
+    conclusion = decide_outcome(RunFacts(EMPTIED, RunState(needs_no_clients=True), chaos))
+    assert conclusion.outcome == "no-mistake"
+    assert "the nodes have emptied the file again" in conclusion.sentence
 
 
 @pytest.mark.parametrize(
