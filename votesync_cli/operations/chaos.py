@@ -34,6 +34,7 @@ from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, RunEv
 from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import recorder
+from votesync_cli.evidence.runs.file_copies import release_spare_copy
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import ReplacementRefused
 from votesync_cli.operations.file_watch import FileWatch
@@ -103,10 +104,13 @@ def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosRe
                     _repeat_finished_clients(run)
                 run.execute()
             ending, failures = _wait_for_nodes(run, traffic, settings.drain, statuses)
+        is_stopped_next = bool(begun) and not settings.fresh
+        if is_stopped_next:
+            release_spare_copy(run.project)  # `down` would move it, and the verdict would then name a missing file
         checked = _check_file(run, ending)
         result = _judge_run(run, checked, traffic, settings, ending, failures, obstacle)
         _save_verdict(run, checked.run_evidence, result, settings)
-        if settings.fresh or not begun:  # otherwise the whole project is stopped now
+        if not is_stopped_next:
             _stop_clients(run, ending)  # after the check, since a correct node need not survive the end of its client
     if run.news:
         result = replace(result, advice=f"To see what each fault did: {format_command_line('report')}")
