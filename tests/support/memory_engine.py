@@ -152,6 +152,9 @@ class MemoryContainers(Containers):
     def can_skip_grace_period(self, project, name):
         return name in self.ignoring_sigterm
 
+    def list_other_containers(self, project):
+        return ()
+
     def list_sidecars(self, project, service):
         return ()
 

@@ -16,6 +16,7 @@ from node_runtime.client.history import boot_id, now_mono, read_events
 from node_runtime.protocol.fault_tracker import FaultNews
 from votesync_cli.chaos.results import Counts, FaultRecord, TimelineRow
 from votesync_cli.cluster.deploy.readiness import unmet_conditions
+from votesync_cli.cluster.engines.any_engine import fetch_files
 from votesync_cli.cluster.engines.base import Engine, NodeStatus
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.polling import query_in_parallel, wait_until
@@ -107,7 +108,7 @@ def wait_for_recovery(
     statuses = partial(query_node_statuses, engine, project, 2.0, are_starting=only_listen)
 
     def file_size() -> int:
-        engine.fetch_files(project)
+        fetch_files(engine, project)
         return read_file_stamp(project.output)[0]
 
     def is_healthy() -> bool:

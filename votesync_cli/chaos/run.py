@@ -21,6 +21,7 @@ from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import TARGET_ROLES, PlannedFault, fault_requests, schedule_table, select_targets, starts_and_ends
 from votesync_cli.chaos.results import MIN_MESSAGES, FaultRecord
 from votesync_cli.cluster.deploy.failures import describe_signal
+from votesync_cli.cluster.engines.any_engine import fetch_files
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
@@ -202,7 +203,7 @@ class ChaosRun:
         before = self.growth.count_by_client(0, healed_size)
         known_clients = list_known_clients(self.project.repeatable_clients)
         for _ in poll_for(choose_wait_seconds(limit, quiet_seconds=healed_at - self.growth.times[-1])):
-            self.engine.fetch_files(self.project)
+            fetch_files(self.engine, self.project)
             self.growth.measure_size(self.read_time())
             self._check_services()
             if self.unexpected_exits:

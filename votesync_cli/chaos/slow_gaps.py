@@ -42,7 +42,7 @@ def list_gaps(coverage: Coverage, project: ComposeProject, delays: Sequence[Faul
     if (lease and lease.problem) or not (tested or has_finding):
         yield f"{'Later writes' if tested else 'Writes'} were not tested. {_explain_untested_writes(coverage, project)}"
     elif not has_finding:
-        yield from _list_untested_writers(coverage, project)
+        yield from _list_untested_writers(coverage, project, ending)
         if blind := coverage.test.history.blind_writes:
             nodes = join_names(sorted(coverage.names.get(node, node) for node in blind))
             yield (
@@ -61,14 +61,15 @@ def list_gaps(coverage: Coverage, project: ComposeProject, delays: Sequence[Faul
         yield f"The test ended before {count} of its longer delays. To get those too, {remedy}."
 
 
-def _list_untested_writers(coverage: Coverage, project: ComposeProject) -> Iterator[str]:
+def _list_untested_writers(coverage: Coverage, project: ComposeProject, ending: Ending) -> Iterator[str]:
     test = coverage.test
     writers = [coverage.names.get(node, node) for node in test.history.writers]
     if len(writers) == 1 and not project.node_kind.is_built_in:
-        yield (
-            f"Only {writers[0]} wrote to {project.output.name}. To test the nodes' turns, mount the file in each of them,"
-            " and let each one write to it within its critical section."
-        )
+        yield f"Only {writers[0]} wrote to {project.output.name} during the test."
+        if ending == "writing" and len(coverage.names) > 1:
+            yield "If the other nodes write later, raise --for."
+        mounting = "" if len(coverage.names) > 1 else "mount the file in each node, and "
+        yield f"To test the nodes' turns, {mounting}let each node write to the file itself within its critical section."
     elif others := [name for node, name in coverage.names.items() if node not in test.tested]:
         yield f"No write of {join_names(others)} was tested."
 

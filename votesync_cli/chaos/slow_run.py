@@ -22,6 +22,7 @@ from votesync_cli.chaos.slow_gaps import Coverage, list_gaps
 from votesync_cli.chaos.slow_machine import BeginDelay, EndDelay, Progress, SlowTest, TwoWriters
 from votesync_cli.chaos.slow_plan import SLOW_KIND, SlowPlan, draw_delays
 from votesync_cli.chaos.tracer import Tracer
+from votesync_cli.cluster.engines.any_engine import fetch_files
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory
@@ -274,7 +275,7 @@ class SlowRun(ChaosRun):
         if not self._has_finding and self.read_time() > self._checked_at + _CHECK_INTERVAL_S:
             if not is_starting:  # `up` watches them, and the engine would answer only once a container has started
                 self._check_services()
-            self.engine.fetch_files(self.project)
+            fetch_files(self.engine, self.project)
             self._has_finding = bool(self.unexpected_exits or self.start_errors) or self._has_file_finding()
             self._checked_at = self.read_time()
         growth = self.growth

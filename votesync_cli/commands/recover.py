@@ -18,6 +18,7 @@ from node_runtime.recovery.survivors import Survivor
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.deploy.stopping import stop_all
 from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.any_engine import restore_records
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import open_engine, warn_of_project_above
 from votesync_cli.cluster.project.ownership import require_own_data
@@ -96,7 +97,7 @@ def _read_recoverable(engine: Engine, project: ComposeProject) -> tuple[Remains,
 
     Raises: CheckFailed for any other cluster (invariant 112); VotesyncError.
     """
-    engine.restore_records(project)
+    restore_records(engine, project)
     observed = engine.observe_with_hashes(project)
     diagnosis = diagnose_project(engine, project, observed=observed)
     diagnosis.require(Intent.DISCARD)

@@ -10,6 +10,7 @@ from votesync_cli.advice import format_command
 from votesync_cli.cluster.deploy.membership import SETTLE_SECONDS, change_members, wait_until_replaceable
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.any_engine import discard_remote_data, restore_records
 from votesync_cli.cluster.engines.cluster_id import record_cluster_id
 from votesync_cli.cluster.engines.context import open_project, warn_of_project_above
 from votesync_cli.cluster.engines.polling import poll_for
@@ -41,7 +42,7 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
     warn_of_project_above(global_options)
     with open_project(global_options) as (engine, project):
         service = _find_replaceable_node(project, node)
-        engine.restore_records(project)
+        restore_records(engine, project)
         diagnose_project(engine, project).require(Intent.START)
         removal.plan_retirement(project, service.name)
         wait_until_replaceable(engine, project, service.id, min(timeout, SETTLE_SECONDS))
@@ -60,7 +61,7 @@ def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutO
                 return
             if any(current.service == service.name for current in engine.observe(project)):
                 recorder.save_final_log(engine, project, begun, service.name)
-            for line in engine.discard_remote_data(project, [service.name]):
+            for line in discard_remote_data(engine, project, [service.name]):
                 print_progress(line)
             engine.remove(project, service.name)
             removal.retire_journal(project, service.name, removed_id)

@@ -9,6 +9,7 @@ from typing import Annotated
 import typer
 
 from votesync_cli.advice import ProjectFlags, advise_for
+from votesync_cli.cluster.engines.any_engine import restore_records
 from votesync_cli.cluster.engines.context import in_current_directory, open_engine, warn_of_project_above
 from votesync_cli.cluster.project.spec import format_option
 from votesync_cli.cluster.project.state import Intent, ProjectState
@@ -100,7 +101,7 @@ def _show_plan(
     draft = draft_compose_file(global_options, cluster, force=force, fresh=fresh)
     project = draft.project
     with open_engine(global_options, project) as engine:
-        if not fresh and engine.restore_records(project):
+        if not fresh and restore_records(engine, project):
             return _show_plan(global_options, cluster, force=force, fresh=fresh, wait=wait)
         diagnosis = diagnose_project(engine, project)
         if diagnosis.state is ProjectState.OTHER_ENGINE:  # the plan would be for the wrong engine

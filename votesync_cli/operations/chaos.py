@@ -23,6 +23,7 @@ from votesync_cli.chaos.slow_run import SlowRun
 from votesync_cli.cluster.deploy.fault_hints import name_active_faults
 from votesync_cli.cluster.deploy.readiness import agreed_leader
 from votesync_cli.cluster.engines import context
+from votesync_cli.cluster.engines.any_engine import fetch_files
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, EXITED_STATES, Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.node_status import no_links_error, query_node_statuses, wait_for_client_ports
 from votesync_cli.cluster.project import project_files
@@ -89,7 +90,7 @@ def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosRe
             project = _ensure_cluster(global_options, settings)
             settings = settings._replace(kinds=_choose_kinds(project, settings.kinds))
             engine = cleanup.enter_context(context.open_engine(global_options, project))
-            engine.fetch_files(project)
+            fetch_files(engine, project)
             if project.node_protocol or evaluation.has_histories(project):  # other nodes might write a request into the file
                 wait_for_client_ports(engine, project)
                 statuses = query_node_statuses(engine, project, RESPONSE_TIMEOUT_S)
@@ -169,6 +170,7 @@ def _remove_stopped_services(options: GlobalOptions, project: ComposeProject) ->
     if any(service.live_state in ACTIVE_STATES for service in services):
         return False
     if services:
+        print_progress("Removing the project's stopped containers, as `down` does, so that every service starts again.")
         remove_project(options, project, record=True)
     return True
 
@@ -176,15 +178,15 @@ def _remove_stopped_services(options: GlobalOptions, project: ComposeProject) ->
 @contextlib.contextmanager
 def _remove_afterwards(options: GlobalOptions, project: ComposeProject) -> Iterator[None]:
     """Do what `down` does, however the block ends."""
-    try:
-        yield
-    except Interrupted:
-        raise Interrupted(
-            "Interrupted: the project is stopped again.", "The file has what the nodes wrote until then."
-        ) from None
-    finally:
-        print_progress("Stopping the project, which the test has started.")
-        remove_project(options, project, record=True)
+    with treat_termination_as_interrupt():
+        try:
+            yield
+        except (Interrupted, KeyboardInterrupt):
+            hint = "The file has what the nodes wrote until then."
+            raise Interrupted("Interrupted: the project is stopped again.", hint) from None
+        finally:
+            print_progress("Stopping the project, which the test has started.")
+            remove_project(options, project, record=True)
 
 
 def _mention_old_content(run: SlowRun, old: OldCluster, settings: ChaosSettings) -> None:

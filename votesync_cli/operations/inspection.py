@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from votesync_cli.cluster.engines.any_engine import list_other_containers
 from votesync_cli.cluster.engines.base import NodeStatus, ServiceState
 from votesync_cli.cluster.engines.context import open_engine, open_project, read_project_or_empty
 from votesync_cli.cluster.engines.node_status import query_after_election
@@ -46,7 +47,7 @@ def list_services(global_options: GlobalOptions) -> ServiceList:
     """
     project = read_project_or_empty(global_options)
     with open_engine(global_options, project, only_reads=True) as engine:
-        others = () if project.services else engine.list_other_containers(project)
+        others = () if project.services else list_other_containers(engine, project)
         observed = engine.observe(project)
     declared = {service.name: service.has_declared_id for service in (*project.services, *project.switched_off)}
     unnumbered = [each.service for each in observed if not declared.get(each.service, not project.has_assumed_roles)]

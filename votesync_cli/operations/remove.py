@@ -10,6 +10,7 @@ from votesync_cli.advice import format_command_line
 from votesync_cli.cluster.deploy.compose_choice import look_for_compose_early
 from votesync_cli.cluster.deploy.stopping import report_services, stop_cluster
 from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.any_engine import check_discard, discard_remote_data, list_other_containers, restore_records
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, ServiceState
 from votesync_cli.cluster.engines.context import open_engine
 from votesync_cli.cluster.engines.parallel import change_in_parallel
@@ -54,7 +55,7 @@ def remove_project(
     lock = selection.project_lock(project, 10.0) if project.state_dir.is_dir() else contextlib.nullcontext()
     with lock, open_engine(global_options, project) as engine:
         if project.nodes and not volumes:
-            engine.restore_records(project, takes_over=True)  # so that `up` can continue, even with new keys
+            restore_records(engine, project, takes_over=True)  # so that `up` can continue, even with new keys
         return remove_cluster(engine, project, record=record, volumes=volumes)
 
 
@@ -66,7 +67,7 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     discards_hosts = False
     if volumes:
         require_own_data(project)
-        engine.check_discard(project)
+        check_discard(engine, project)
         if engine.hosts:
             discards_hosts = engine.hosts.has_remote_journals(project)
     services = sort_for_removal(engine.observe(project))
@@ -80,7 +81,7 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
         separate_runs(project)
         run = recorder.finish_run(engine, project, services)
         report_activity("")
-    left_on_hosts = engine.discard_remote_data(project) if volumes else ()
+    left_on_hosts = discard_remote_data(engine, project) if volumes else ()
     for line in left_on_hosts:
         print_progress(line)
     change_in_parallel(
@@ -100,7 +101,7 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
             engine.hosts.release_remote_files(project, needs_copy=record)
         recorder.drop_run(project, engine.name)
         release_spare_copy(project)
-    other_containers = () if project.services else engine.list_other_containers(project)
+    other_containers = () if project.services else list_other_containers(engine, project)
     removed = [service.service for service in services]
     return RemovalResult(removed, others, run, other_containers, discards_hosts, bool(left_on_hosts))
 

@@ -19,6 +19,7 @@ from votesync_cli.advice import format_command
 from votesync_cli.chaos.inject import read_stored_faults
 from votesync_cli.cluster.deploy.recreation import Cause, find_recreations
 from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.any_engine import inspect_hosts
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, NodeStatus, ServiceState, State
 from votesync_cli.cluster.engines.journal_facts import find_journal_place
 from votesync_cli.cluster.engines.node_status import query_node_statuses
@@ -72,7 +73,7 @@ def diagnose_project(
     survey = _survey_faults(survey, project, observed, statuses)
     if survey.foreign_data or survey.broken_link:
         return decide_state(survey)
-    if swarm := engine.inspect_hosts(project):
+    if swarm := inspect_hosts(engine, project):
         if swarm.is_later and swarm.other_directory:
             is_foreign = find_journal_place(project, engine).is_foreign
             survey = replace(survey, later_directory=escape_codes(str(swarm.other_directory)), can_take_over=not is_foreign)

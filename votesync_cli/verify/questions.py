@@ -85,7 +85,10 @@ def check_running(facts: RunFacts) -> Findings:
     else:
         yield from _check_calm_end(facts)
     yield from (Finding(Reply.PROBABLY_NOT, problem, Severity.SIGN) for problem in _list_errors(facts))
-    if state.finished_clients and not state.running_clients and _may_have_given_up(facts):
+    if doubtful := _find_doubtful_error(facts):
+        text = f"{doubtful.name} printed a traceback ({doubtful.error_lines[-1]}). The file has grown since"
+        yield Finding(Reply.NOT_TESTED, f"{text}, but it is not known whether {doubtful.name} still wrote, or had died")
+    elif state.finished_clients and not state.running_clients and _may_have_given_up(facts):
         text = f"{plural(len(state.finished_clients), 'client')} finished, but may have given up on nodes that hang"
         yield Finding(Reply.NOT_TESTED, f"{text}. Check what the nodes printed last")
     elif chaos and chaos.tested:
@@ -115,10 +118,18 @@ def _list_errors(facts: RunFacts) -> Sequence[str]:
     return [*state.problems, text]
 
 
+def _find_doubtful_error(facts: RunFacts) -> IdleNode | None:
+    """Return a node after whose traceback somebody has written, unless a traced test has seen who that was."""
+    if (facts.chaos and facts.chaos.last_write_by_node) or is_known_to_be_whole(facts):
+        return None
+    nodes = (node for node in facts.state.idle_nodes if node.error_lines and node.error_at)
+    return next((node for node in nodes if not has_stopped_after_error(node, facts)), None)
+
+
 def has_stopped_after_error(node: IdleNode, facts: RunFacts) -> bool:
     """Return whether a node is known not to have written after its traceback. Otherwise it may have handled the error."""
     last_writes = facts.chaos.last_write_by_node if facts.chaos else {}
-    written_at = last_writes.get(node.name, facts.state.written_at)
+    written_at = last_writes.get(node.name, 0.0) if last_writes else facts.state.written_at
     return bool(node.error_lines) and node.error_at > written_at and not is_known_to_be_whole(facts)
 
 

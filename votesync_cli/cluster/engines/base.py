@@ -260,45 +260,6 @@ class Engine(Protocol):
         """Return where a client on this machine keeps its history, so that `verify` gets it."""
         return project.shared_dir / HISTORY_DIR
 
-    # --- other hosts and containers: an engine that has none keeps these defaults ---
-
-    def inspect_hosts(self, project: ComposeProject) -> SwarmFacts | None:
-        """Return what other hosts have under the project's name, or None if the engine has no other hosts."""
-        return None
-
-    def restore_records(self, project: ComposeProject, *, takes_over: bool = False) -> bool:
-        """Write what other hosts know of the cluster into its directory. Return True if the project has to be read again.
-
-        Raises an error if the directory's keys, tokens or nodes contradict the cluster's, unless it `takes_over`.
-        """
-        return False
-
-    def fetch_files(self, project: ComposeProject) -> Sequence[str]:
-        """Copy the services' files from other hosts to the local directories that the compose file mounts.
-
-        Histories are copied first, then journals, then the shared file, so that the file contains everything that they refer
-        to. Returns a warning for each service whose files could not be fetched.
-        """
-        return ()
-
-    def check_discard(self, project: ComposeProject, *, starts_over: bool = False) -> None:
-        """Copy the file from other hosts. Raise CheckFailed if the copy is incomplete, or their cluster is a later generation.
-
-        A directory needs no copy if it `starts_over`, which leaves the old data on the hosts.
-        """
-        return
-
-    def discard_remote_data(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
-        """Erase the data that these services (default: all) have on other hosts, so that `create` starts them empty.
-
-        Nodes that are named must no longer be members. Returns a sentence for each service whose data stays on its host.
-        """
-        return ()
-
-    def list_other_containers(self, project: ComposeProject) -> Sequence[str]:
-        """Return the containers that run for the project in its directory, but are not known to be the cluster's."""
-        return ()
-
     # --- one service ---
 
     def create(self, project: ComposeProject, service: Service) -> None:
@@ -368,19 +329,47 @@ class Engine(Protocol):
 class RemoteHosts(Protocol):
     """The other machines on which an engine runs the services, and the files that these keep there."""
 
+    def inspect_hosts(self, project: ComposeProject) -> SwarmFacts:
+        """Return what other hosts have under the project's name."""
+
     def has_remote_journals(self, project: ComposeProject) -> bool:
         """Return whether other hosts are recorded to have journals of the project, even if it has no services."""
 
     def describe_placement(self, project: ComposeProject) -> Mapping[str, str]:
         """Return the host of each service with the reason, such as "vm1 has its volume"."""
 
+    def restore_records(self, project: ComposeProject, *, takes_over: bool = False) -> bool:
+        """Write what other hosts know of the cluster into its directory. Return True if the project has to be read again.
+
+        Raises an error if the directory's keys, tokens or nodes contradict the cluster's, unless it `takes_over`.
+        """
+
     def record_start(self, project: ComposeProject, *, are_nodes_ready: bool) -> None:
         """Record for `check_discard` that `up` has succeeded in this directory, and that ready nodes may have new messages."""
+
+    def check_discard(self, project: ComposeProject, *, starts_over: bool = False) -> None:
+        """Copy the file from other hosts. Raise CheckFailed if the copy is incomplete, or their cluster is a later generation.
+
+        A directory needs no copy if it `starts_over`, which leaves the old data on the hosts.
+        """
 
     def release_remote_files(self, project: ComposeProject, *, needs_copy: bool) -> None:
         """Record for `check_discard` that the files of the removed nodes were copied here, or that the user wants no copy.
 
         If a copy is needed and has failed, say how to get the files from the hosts.
+        """
+
+    def discard_remote_data(self, project: ComposeProject, names: Collection[str] | None = None) -> Sequence[str]:
+        """Erase the data that these services (default: all) have on other hosts, so that `create` starts them empty.
+
+        Nodes that are named must no longer be members. Returns a sentence for each service whose data stays on its host.
+        """
+
+    def fetch_files(self, project: ComposeProject) -> Sequence[str]:
+        """Copy the services' files from other hosts to the local directories that the compose file mounts.
+
+        Histories are copied first, then journals, then the shared file, so that the file contains everything that they refer
+        to. Returns a warning for each service whose files could not be fetched.
         """
 
     def fetch_states(self, project: ComposeProject, target: Path) -> None:
@@ -431,6 +420,9 @@ class Containers(Protocol):
 
     def can_skip_grace_period(self, project: ComposeProject, name: str) -> bool:
         """Return whether a service is known to ignore SIGTERM, which it may get. False outside of `prepare_next_cluster`."""
+
+    def list_other_containers(self, project: ComposeProject) -> Sequence[str]:
+        """Return the containers that run for the project in its directory, but are not known to be the cluster's."""
 
     def list_sidecars(self, project: ComposeProject, service: ServiceState) -> Sequence[str]:
         """Return the running services that have joined the network namespace of this one's container."""

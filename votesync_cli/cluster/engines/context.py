@@ -10,6 +10,7 @@ from pathlib import Path
 
 from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.any_engine import inspect_hosts, restore_records
 from votesync_cli.cluster.engines.base import Engine, ServiceState, advise_on_idle_nodes, no_such_service_error
 from votesync_cli.cluster.engines.existing import describe_other_containers, find_existing_services
 from votesync_cli.cluster.engines.journal_facts import find_journal_place, read_directory_facts
@@ -198,7 +199,7 @@ def open_engine(
         print_progress(f"Project {project.name} has no cluster, but {others[0]} has one {advice}.")
     with contextlib.closing(selection.select(global_options.engine or "auto", project)) as engine:
         # The engines of this machine know from which directory each service was started, and see no others.
-        swarm = engine.inspect_hosts(project)
+        swarm = inspect_hosts(engine, project)
         place = locate_journals(read_directory_facts(project), swarm) if swarm else Place.HERE
         if swarm and swarm.other_directory:
             _mention_other_directory(project, place, swarm.other_directory, is_later=swarm.is_later)
@@ -244,7 +245,7 @@ def open_project(global_options: GlobalOptions, *, only_reads: bool = False) -> 
     project = read_project(global_options)
     with open_engine(global_options, project, only_reads=only_reads) as engine:
         try:
-            if not project.paths.members.exists() and engine.restore_records(project):
+            if not project.paths.members.exists() and restore_records(engine, project):
                 project = read_project(global_options)
         except VotesyncError as error:  # commands that create nodes refuse, but the others can go on
             print_note(f"{error.message} {error.hint}")

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.advice import ProjectFlags, format_compose_command, quote_word
 from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.any_engine import list_other_containers
 from votesync_cli.cluster.engines.base import Creation, ServiceState
 from votesync_cli.cluster.project.compose_reading import find_current_compose
 from votesync_cli.cluster.project.services import ComposeProject
@@ -45,7 +46,7 @@ def find_existing_services(project: ComposeProject, requested_engine: str | None
             log_suppressed_error()
             continue
         with contextlib.closing(engine):
-            others += engine.list_other_containers(project)
+            others += list_other_containers(engine, project)
             if services := engine.observe(project):
                 creations = {}
                 if engine.processes:

@@ -8,6 +8,7 @@ from typing import Any
 from node_runtime.file_system import file_size
 from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.any_engine import inspect_hosts
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project import journals, ownership, recovery, uploads
 from votesync_cli.cluster.project.journal_place import DirectoryFacts, Place, locate_journals
@@ -17,7 +18,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 
 def find_journal_place(project: ComposeProject, engine: Engine | None = None) -> Place:
     """Return where the project's journals are. The `engine` is asked if it has other hosts. Raises: VotesyncError."""
-    return locate_journals(read_directory_facts(project), engine.inspect_hosts(project) if engine else None)
+    return locate_journals(read_directory_facts(project), inspect_hosts(engine, project) if engine else None)
 
 
 def read_directory_facts(project: ComposeProject) -> DirectoryFacts:

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from votesync_cli.advice import format_command, format_retry
+from votesync_cli.cluster.engines.any_engine import inspect_hosts
 from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState, State
 from votesync_cli.cluster.engines.node_probe import StatusAnswer, probe_status
 from votesync_cli.cluster.engines.node_report import NodeReport, decode_report
@@ -209,7 +210,7 @@ def observe_nodes(engine: Engine, project: ComposeProject) -> list[ServiceState]
     nodes = {service.service: service for service in engine.observe(project) if service.role == "node"}
     if not nodes:
         advice = f"Start them with {format_retry()}."
-        swarm = engine.inspect_hosts(project)
+        swarm = inspect_hosts(engine, project)
         if swarm and swarm.is_later and swarm.other_directory:  # after `up` here, `down -v` could erase that cluster
             advice = f"Start them in {escape_codes(str(swarm.other_directory))}, which runs the cluster now."
         raise CommandFailed(f"Project {project.name} has no nodes on the {engine.name} engine.", advice)

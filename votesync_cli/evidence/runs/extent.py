@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from node_runtime.file_system import file_size
 from node_runtime.protocol.blocks import SEPARATOR
+from votesync_cli.cluster.engines.any_engine import fetch_files
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
 from votesync_cli.cluster.project.services import ComposeProject
@@ -51,7 +52,7 @@ def measure_extent(
 
 def _fetch_remote_files(engine: Engine | None, project: ComposeProject) -> Sequence[str]:
     try:
-        return engine.fetch_files(project) if engine else ()
+        return fetch_files(engine, project) if engine else ()
     except VotesyncError as error:
         return [f"The files on other hosts were not fetched: {error.message}"]
 

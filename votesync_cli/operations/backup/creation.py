@@ -19,6 +19,7 @@ from node_runtime.recovery.remote_storage import RemoteStorage
 from node_runtime.recovery.survivors import LOCAL_DISK, OldJournal, count_voters, inspect_live_journal, locate_journal
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.any_engine import restore_records
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, RemoteHosts
 from votesync_cli.cluster.engines.journal_facts import find_journal_place
 from votesync_cli.cluster.project.journal_place import Place
@@ -118,7 +119,7 @@ def _write_backup(
 
 def _locate_journals(engine: Engine, project: ComposeProject) -> list[OldJournal]:
     """Return the journals that the nodes use. Refuse a directory that does not lead to them, or has outdated keys."""
-    engine.restore_records(project)
+    restore_records(engine, project)
     nodes = [service for service in engine.observe(project) if service.role == "node"]
     tag = read_node_config(project, project.nodes[0]).cluster_tag
     if engine.hosts:

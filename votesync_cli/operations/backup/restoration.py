@@ -23,6 +23,7 @@ from node_runtime.state_paths import StatePaths, name_old_directory
 from votesync_cli import system
 from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.any_engine import inspect_hosts
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.cluster_id import mark_as_separate, read_cluster_id
 from votesync_cli.cluster.engines.context import compose_sources, resolve_project_name
@@ -204,7 +205,7 @@ def _find_last_generation(engine_name: str, project: ComposeProject, manifest: M
     """Return the generation that the restored one follows. A swarm may have had later ones than the backup's."""
     swarm = None
     with suppress_and_log(VotesyncError), contextlib.closing(selection.connect_engine(engine_name)) as engine:
-        swarm = engine.inspect_hosts(project)
+        swarm = inspect_hosts(engine, project)
     return max(manifest.generation, recovery.current_generation(project), swarm.discarded_generation if swarm else 0)
 
 

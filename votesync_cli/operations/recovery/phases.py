@@ -24,6 +24,7 @@ from node_runtime.recovery.survivors import LOCAL_DISK
 from votesync_cli import system
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.any_engine import discard_remote_data
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project import journals, recovery, removal
 from votesync_cli.cluster.project.certificates import authority_of
@@ -194,7 +195,7 @@ def install_recovery(
     is_requested = global_options.engine == plan.engine
     if next_engine := plan.engine if is_requested else selection.find_last_engine(project):
         selection.record_last_engine(project, next_engine)
-    for line in engine.discard_remote_data(project):  # with no service left, this only forgets the volumes
+    for line in discard_remote_data(engine, project):  # with no service left, this only forgets the volumes
         print_progress(line)
     diagnose_project(engine, project).require(Intent.DISCARD)
     recovery.record_generation(project, plan.generation)

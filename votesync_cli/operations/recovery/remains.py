@@ -21,6 +21,7 @@ from node_runtime.recovery.survivors import (
     locate_journal,
     most_up_to_date,
 )
+from votesync_cli.cluster.engines.any_engine import fetch_files
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project.journals import find_outputs, is_superseded
 from votesync_cli.cluster.project.project_files import file_error
@@ -85,7 +86,7 @@ def read_remains(engine: Engine, project: ComposeProject, observed: Sequence[Ser
             if observed:
                 states = Path(directory)
                 engine.hosts.fetch_states(project, states)
-            for problem in () if quick else engine.fetch_files(project):
+            for problem in () if quick else fetch_files(engine, project):
                 print_progress(problem)
         # The files are measured first, so that nodes which still write cannot make them look newer than the journals.
         files = [OldFile(LOCAL_DISK, str(path), path.stat().st_size) for path in find_outputs(project)]

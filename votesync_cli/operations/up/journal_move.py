@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import Iterator
 
 from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.any_engine import discard_remote_data
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.journal_facts import find_journal_place
 from votesync_cli.cluster.project import uploads
@@ -33,7 +34,7 @@ def move_journals(engine: Engine, project: ComposeProject) -> Iterator[None]:
         yield
         return
     print_progress(f"Moving the journals of {plural(len(uploads.find_local_journals(project)), 'node')} to the swarm's hosts")
-    for line in engine.discard_remote_data(project):  # an earlier attempt may have left older journals in the volumes
+    for line in discard_remote_data(engine, project):  # an earlier attempt may have left older journals in the volumes
         print_progress(line)
     last_engine = selection.find_last_engine(project) or "docker"  # plain Compose records nothing
     uploads.stage_journals(project)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from votesync_cli.cluster.engines.any_engine import discard_remote_data
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.services import ComposeProject
@@ -38,7 +39,7 @@ class OldCluster:
         self._moves = moves
         removal.start_fresh(project, moves)
         self._is_on_hosts = engine.hosts is not None
-        for line in engine.discard_remote_data(project):
+        for line in discard_remote_data(engine, project):
             print_progress(line)
 
     def move_data_back(self) -> None:

@@ -28,6 +28,7 @@ from votesync_cli.cluster.deploy.plan import Operation, effective_operations, pl
 from votesync_cli.cluster.deploy.recreation import Cause
 from votesync_cli.cluster.deploy.rolling_update import disruptive_steps, roll_update
 from votesync_cli.cluster.deploy.rollout import Rollout
+from votesync_cli.cluster.engines.any_engine import discard_remote_data
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project import journals, removal
@@ -148,7 +149,7 @@ class PlannedBackend(Backend):
         if self.engine.hosts:
             if steps:
                 self._save_final_log(service)  # afterwards, no label says which host has it
-            for line in self.engine.discard_remote_data(self.project, [service]):
+            for line in discard_remote_data(self.engine, self.project, [service]):
                 print_progress(line)
         self._rollout.execute(steps)
         removal.retire_journal(self.project, service, node)

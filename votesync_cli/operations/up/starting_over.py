@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import Sequence
 
 from votesync_cli.cluster.deploy.plan import Operation
+from votesync_cli.cluster.engines.any_engine import check_discard
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.services import ComposeProject
@@ -53,7 +54,7 @@ def _plan_moves(
     engine: Engine, project: ComposeProject, previous: ComposeProject, services: Sequence[ServiceState]
 ) -> list[removal.Move]:
     """Make sure that a project can start over, and return what it would move aside now. Nothing is changed."""
-    engine.check_discard(previous, starts_over=True)
+    check_discard(engine, previous, starts_over=True)
     return check_data(engine, project, services, Intent.DISCARD)
 
 

@@ -13,6 +13,7 @@ from votesync_cli.cluster.deploy.compose_choice import look_for_compose_early
 from votesync_cli.cluster.deploy.edited_scripts import describe_edited_script
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines import selection
+from votesync_cli.cluster.engines.any_engine import restore_records
 from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.context import open_engine, read_project
 from votesync_cli.cluster.project.project_files import write_file
@@ -93,7 +94,7 @@ def start_cluster(
             if fresh:
                 run = start_over(engine, draft, previous_project(global_options, draft.project), up_options, old)
             else:
-                if engine.restore_records(draft.project):
+                if restore_records(engine, draft.project):
                     draft = draft_compose_file(global_options, options, force=force)
                 run = _prepare_to_continue(_create_backend(engine, global_options, draft, up_options), draft, up_options)
             is_first = not (old.is_removed or run.backend.before or store.project_runs(draft.project))

@@ -100,6 +100,7 @@ def test_a_client_may_wait_while_the_file_grows(tmp_path):
 
     contents = iter(["a"])
     cluster = WritingCluster(tmp_path, UP_TO_DATE)
+    cluster.hosts = cluster
     assert cluster.list_failures(event("invoke")) == []
 
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from tests.support.cli import votesync
-from tests.support.memory_engine import MemoryContainers
+from tests.support.memory_engine import MemoryContainers, MemorySwarm
 from tests.support.other_disk import mount_again
 from tests.support.printing_nodes import NODE, ROUNDS, start_project
 from tests.support.verify_builders import file_of
@@ -173,7 +173,8 @@ def test_tail_marks_the_rounds_that_verify_calls_unsorted(lab, first, second, ve
 
 
 def test_down_takes_the_engine_s_records_over_before_it_stops_anything(lab):
-    lab.restore_records = lambda _, takes_over=False: lab.calls.append(f"restore the records, {takes_over=}")
+    lab.hosts = MemorySwarm()
+    lab.hosts.restore_records = lambda _, takes_over=False: lab.calls.append(f"restore the records, {takes_over=}")
     lab.run("down")
     assert lab.calls[:2] == ["restore the records, takes_over=True", "stop client0"]
 

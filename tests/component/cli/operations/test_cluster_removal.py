@@ -94,17 +94,17 @@ def test_down_without_nodes_records_no_run(project):
 
 
 def test_down_keeps_the_data_of_the_nodes(engine, project, tmp_path):
-    engine = MemorySwarm(services=engine.observe(project))
+    engine.hosts = MemorySwarm()
     remove_cluster(engine, project)
     assert (tmp_path / FIRST / "term").exists()
-    assert "discard lab" not in engine.calls
+    assert "discard lab" not in engine.hosts.calls
 
 
 def test_down_with_volumes_deletes_the_data_here_and_on_other_hosts(engine, project, tmp_path):
-    engine = MemorySwarm(services=engine.observe(project))
+    engine.hosts = MemorySwarm()
     remove_cluster(engine, project, volumes=True)
     assert not (tmp_path / FIRST).exists()
-    assert "discard lab" in engine.calls
+    assert "discard lab" in engine.hosts.calls
 
 
 def test_down_with_volumes_deletes_nothing_without_a_compose_file(tmp_path):

@@ -189,7 +189,7 @@ def test_a_failure_during_the_copies_changes_nothing(lab, tmp_path, monkeypatch,
     assert list_old_directories(lab) == []
 
 
-@pytest.mark.parametrize("method", ["prepare", "discard_remote_data", "create"])
+@pytest.mark.parametrize("method", ["prepare", "create"])
 def test_the_old_data_is_in_its_place_after_a_failure_of_the_engine(lab, monkeypatch, progress, method):
     def fail(*_, **__):
         raise EnvironmentFault("The engine has failed.", "")

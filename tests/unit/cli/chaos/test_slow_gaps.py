@@ -48,7 +48,7 @@ def test_a_lease_tests_no_write_on_a_kernel_that_shows_only_one_waiter(kernel, c
 @pytest.mark.parametrize(
     ("writers", "options", "words"),
     [
-        pytest.param("a", {}, "Only a wrote to visits.log.", id="one writer"),
+        pytest.param("a", {}, "Only a wrote to visits.log during the test. To test the nodes' turns, let", id="one writer"),
         pytest.param("", {"has_file_changed": False}, "No container wrote to visits.log.", id="no writer"),
         pytest.param("", {"kernel": "6.1", "turns": "a"}, "may only have set the file up.", id="an open was held"),
         pytest.param("", {"kernel": "6.1"}, "The test ended before it could hold one.", id="no open was held"),

@@ -6,7 +6,7 @@ import pytest
 
 from votesync_cli.chaos.slow_plan import SlowPlan, Write, draw_delays
 from votesync_cli.verify.outcome import decide_outcome
-from votesync_cli.verify.run_facts import ChaosFacts, RunFacts, RunState, summarize_file
+from votesync_cli.verify.run_facts import ChaosFacts, IdleNode, RunFacts, RunState, summarize_file
 from votesync_cli.verify.verdict import Report
 
 
@@ -85,6 +85,22 @@ def test_the_outcome_says_only_what_was_seen(file, facts, outcome, words):
     conclusion = decide_outcome(RunFacts(file, RunState(), SLOW._replace(**facts)))
     assert conclusion.outcome == outcome
     assert words in conclusion.sentence
+
+
+@pytest.mark.parametrize(
+    ("last_writes", "reply", "words"),
+    [
+        pytest.param({}, "not tested", "not known whether b still wrote", id="a lease does not show who wrote"),
+        pytest.param({"a": 30.0, "b": 10.0}, "probably not", "has not written since", id="only another node wrote later"),
+        pytest.param({"a": 30.0}, "probably not", "has not written since", id="the node never wrote"),
+    ],
+)
+def test_a_traceback_before_the_last_write_of_another_node_is_not_hidden(last_writes, reply, words):
+    state = RunState(needs_no_clients=True, idle_nodes=[IdleNode("b", "", ["KeyError: 1"], 20.0)], written_at=30.0)
+    chaos = SLOW._replace(ending="stalled", clients=0, last_write_by_node=last_writes)
+    running = decide_outcome(RunFacts(OWN, state, chaos)).answers[0]
+    assert running.answer == reply
+    assert words in running.evidence
 
 
 def test_nodes_that_leave_their_file_empty_have_written_all_the_same():

@@ -203,9 +203,8 @@ def test_a_failing_engine_costs_only_its_log(lab, engine):
 
 @pytest.mark.smoke
 def test_files_that_cannot_be_fetched_are_listed_and_the_rest_is_kept(lab, engine):
-    hosts = MemorySwarm()
-    engine.fetch_files = hosts.fetch_files
-    hosts.faults["fetch lab"] = EnvironmentFault("No host answers.", "")
+    engine.hosts = MemorySwarm()
+    engine.hosts.faults["fetch lab"] = EnvironmentFault("No host answers.", "")
     run = recorder.record_run(engine, lab, end=True)
     assert run.missing == ("The files on other hosts were not fetched: No host answers.",)
     assert (run.state, run.messages) == ("kept", 3)

@@ -266,7 +266,7 @@ def test_the_faults_of_a_run_are_printed_once(seeds, count):
     runs = tuple(ScenarioResult("restart", seed, tuple(grades.values())) for seed, grades in findings.items())
     output = CardOutput(ScoreCard(GradeSetup("node"), runs))
     rows = list(output.to_json())
-    for text in render_page_text(output.page), runpy.run_path(str(SCRIPT))["format_report"](rows, ""):
+    for text in render_page_text(output.page), runpy.run_path(str(SCRIPT))["format_report"](rows, "", [], []):
         assert text.count("kill 0") == count
         assert text.count("kill 2") == 1
     assert str(rows).count("kill 0") == 2
