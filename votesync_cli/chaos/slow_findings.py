@@ -49,7 +49,7 @@ def describe_finding(finding: TwoWriters | LostUpdate, names: Mapping[str, str],
     if longest and longest.ended - longest.begun > seconds + _SHORTEST_DELAY_S:
         seconds = longest.ended - longest.begun
         text = f"just after a delay of {seconds:.2f} s ({longest.title}), {first} was about to write, and {arrival}"
-    return f"{text}. So the program breaks when a node is that slow" if seconds >= _LONG_DELAY_S else text
+    return f"{text}. So the program breaks when a node is that slow, and perhaps sooner" if seconds >= _LONG_DELAY_S else text
 
 
 def list_last_steps(

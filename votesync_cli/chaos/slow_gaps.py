@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import permutations
 from typing import NamedTuple
 
 from votesync_cli.chaos.lease import Lease, shows_one_waiter
 from votesync_cli.chaos.results import FaultRecord
 from votesync_cli.chaos.slow_machine import SlowTest
 from votesync_cli.chaos.tracer import Tracer
+from votesync_cli.cluster.project.dependencies import DependencyGraph
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.result import plural
 from votesync_cli.verify.findings import join_names
@@ -27,11 +29,23 @@ class Coverage(NamedTuple):
     has_awaited_download: bool
     has_file_changed: bool
     names: Mapping[str, str]
+    dependencies: DependencyGraph
+
+    def list_rivals(self) -> list[str]:
+        """Return the writers that could write at the same time as another one. If none could, return the busiest writer.
+
+        A job that prepares the file has ended before the services that wait for it begin.
+        """
+        writers = sorted(self.test.history.writers, key=lambda node: -self.test.turns[node])
+        services = {node: node.partition("#")[0] for node in writers}
+        jobs = {node: self.dependencies.find_jobs([service]) for node, service in services.items()}
+        pairs = [(a, b) for a, b in permutations(writers, 2) if services[a] not in jobs[b] and services[b] not in jobs[a]]
+        return list(dict.fromkeys(first for first, _ in pairs)) or writers[:1]
 
     def count_tested_writes(self) -> Counter[str]:
         """Return how many writes of each node were held in such a way that a second writer would have shown."""
         is_blind = self.lease and (self.lease.is_ineffective or shows_one_waiter(self.lease.kernel))
-        return Counter() if is_blind else self.test.tested
+        return Counter() if is_blind else +Counter({node: self.test.tested[node] for node in self.list_rivals()})
 
 
 def list_gaps(coverage: Coverage, project: ComposeProject, delays: Sequence[FaultRecord], ending: Ending) -> Iterator[str]:
@@ -63,9 +77,9 @@ def list_gaps(coverage: Coverage, project: ComposeProject, delays: Sequence[Faul
 
 def _list_untested_writers(coverage: Coverage, project: ComposeProject, ending: Ending) -> Iterator[str]:
     test = coverage.test
-    writers = [coverage.names.get(node, node) for node in test.history.writers]
+    writers = [coverage.names.get(node, node) for node in coverage.list_rivals()]
     if len(writers) == 1 and not project.node_kind.is_built_in:
-        yield f"Only {writers[0]} wrote to {project.output.name} during the test."
+        yield f"Only {writers[0]} wrote to {project.output.name} while the nodes ran."
         if ending == "writing" and len(coverage.names) > 1:
             yield "If the other nodes write later, raise --for."
         mounting = "" if len(coverage.names) > 1 else "mount the file in each node, and "

@@ -160,7 +160,15 @@ class SlowRun(ChaosRun):
         """Add the writes that were tested, and what was left out."""
         test = self._test
         has_changed = len(self.growth.sizes) > 1
-        coverage = Coverage(test, self._tracer, self._lease, self._has_awaited_download, has_changed, self._name_nodes())
+        coverage = Coverage(
+            test,
+            self._tracer,
+            self._lease,
+            self._has_awaited_download,
+            has_changed,
+            self._name_nodes(),
+            self.project.dependencies,
+        )
         tested = coverage.count_tested_writes()
         writes = Counter[str]()
         for node, count in test.turns.items():

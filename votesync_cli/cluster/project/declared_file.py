@@ -15,6 +15,7 @@ from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import UsageError
 from votesync_cli.jsonlines import parse_json_object
 
+COMPANION_SUFFIXES = ("-wal", "-shm", "-journal", ".wal")  # SQLite and DuckDB add these to the name of a database
 IGNORED_NOTE = f"{OUTPUT_VARIABLE} is ignored: it is only for nodes of your own in a hand-written compose file."
 
 

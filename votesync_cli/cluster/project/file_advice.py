@@ -13,7 +13,7 @@ from pathlib import Path
 from node_runtime.file_system import file_size, find_relative_path, is_inside
 from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.advice import format_command
-from votesync_cli.cluster.project.declared_file import advise_on_shell_value
+from votesync_cli.cluster.project.declared_file import COMPANION_SUFFIXES, advise_on_shell_value
 from votesync_cli.cluster.project.scripts import SCRIPT_SUFFIXES
 from votesync_cli.cluster.project.services import OUTPUT_FILE, OUTPUT_VARIABLE, Service
 from votesync_cli.debug_log import suppress_and_log
@@ -62,7 +62,7 @@ def list_shared_files(services: Sequence[Service], directory: Path) -> list[Path
             entries = islice(chain(mount.glob("[!.]*"), mount.glob("[!.]*/[!.]*")), _MAX_SEARCHED)
             files = [mount] if _is_file(mount) else [path for path in entries if _has_container_written(path, directory)]
             files = [path for path in files if path not in dockerfiles and not _is_source(path)]
-            files = [path for path in files if _is_shared(path, services, directory)]
+            files = [path for path in files if not _is_companion(path) and _is_shared(path, services, directory)]
             times |= {path: path.stat().st_mtime if path.exists() else 0.0 for path in files}
     return sorted(times, key=lambda path: (-times[path], path))[:_MAX_SHOWN]
 
@@ -73,6 +73,12 @@ def _has_container_written(path: Path, directory: Path) -> bool:
         return False
     authors = {each.stat().st_uid for each in (directory, *directory.glob("*.y*ml")) if each.exists()}
     return path.stat().st_uid not in authors or path == directory / SHARED_DIR_NAME / OUTPUT_FILE
+
+
+def _is_companion(path: Path) -> bool:
+    """Return whether a file holds a part of a database that is beside it."""
+    databases = (str(path).removesuffix(suffix) for suffix in COMPANION_SUFFIXES if path.name.endswith(suffix))
+    return any(map(os.path.isfile, databases))
 
 
 def _is_source(path: Path) -> bool:

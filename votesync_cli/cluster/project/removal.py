@@ -22,6 +22,7 @@ from votesync_cli import system
 from votesync_cli.advice import quote_word
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.compose.hand_written import list_common_data_dirs
+from votesync_cli.cluster.project.declared_file import COMPANION_SUFFIXES
 from votesync_cli.cluster.project.emptying import copy_and_empty, refill_file
 from votesync_cli.cluster.project.moves import can_move, is_kept_name, is_on_same_mount, list_entries, move_path
 from votesync_cli.cluster.project.other_mounts import list_other_mounts
@@ -43,7 +44,6 @@ from votesync_cli.progress import is_showing_steps, print_note, print_progress
 
 Move = tuple[Path, Path]  # a source and its target
 _NODE_FILE_STEMS = {"state", "promised", "journal", "lock", "faults", "votes", "admin"}  # in a data directory
-_COMPANION_SUFFIXES = ("-wal", "-shm", "-journal", ".wal")  # SQLite and DuckDB add these to the name of a database
 
 
 def choose_target(project: ComposeProject, source: Path, usual: Path, folder: str) -> Path:
@@ -76,7 +76,7 @@ def choose_target(project: ComposeProject, source: Path, usual: Path, folder: st
 def _list_declared_files(project: ComposeProject) -> list[Path]:
     """Return the declared file, and the companions that it has if it is a database. They need not exist."""
     file = project.declared_file
-    return [file, *(file.with_name(file.name + suffix) for suffix in _COMPANION_SUFFIXES)] if file else []
+    return [file, *(file.with_name(file.name + suffix) for suffix in COMPANION_SUFFIXES)] if file else []
 
 
 def _is_emptied_in_place(project: ComposeProject, path: Path) -> bool:

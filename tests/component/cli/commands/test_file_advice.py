@@ -127,6 +127,15 @@ def test_a_file_of_a_containers_user_is_offered_with_a_line_that_is_accepted(tmp
     assert "has 1 line in a format of your own" in votesync(tmp_path, "verify", "--engine", "local").stdout
 
 
+@AS_ROOT
+def test_a_database_is_offered_without_its_companions(tmp_path):
+    names = ["data/v.db", "data/v.db-wal", "data/v.db-shm"]
+    write_project(tmp_path, ["./data:/data"], names)
+    for name in names:
+        os.chown(tmp_path / name, 4321, 4321)
+    assert list_lines(read_refusal()) == ["VOTESYNC_OUTPUT=data/v.db"]
+
+
 def test_a_file_with_messages_beside_the_usual_one_is_offered(tmp_path):
     write_project(tmp_path, ["./shared_data:/out"], ["shared_data/notes.txt"])
     (tmp_path / "shared_data" / "saida.txt").write_bytes(file_of(good_rounds(1)))

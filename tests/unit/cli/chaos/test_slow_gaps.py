@@ -9,11 +9,12 @@ from votesync_cli.chaos.lease import Lease
 from votesync_cli.chaos.slow_gaps import Coverage, list_gaps
 from votesync_cli.chaos.slow_machine import SlowTest
 from votesync_cli.chaos.slow_plan import SlowPlan
+from votesync_cli.cluster.project.dependencies import COMPLETED, DependencyGraph
 
 PROJECT = SimpleNamespace(output=Path("visits.log"), node_kind=SimpleNamespace(is_built_in=False), clients=())
 
 
-def describe(writers, *, turns=(), kernel=None, has_file_changed=True):
+def describe(writers, *, turns=(), kernel=None, has_file_changed=True, jobs=None):
     """Return the coverage and the gaps of a test of the nodes a and b. With a `kernel`, it has used a lease."""
     test = SlowTest("ab", SlowPlan(2, (), starts_nodes=True), 60)
     test.turns.update([*writers, *turns])
@@ -24,7 +25,8 @@ def describe(writers, *, turns=(), kernel=None, has_file_changed=True):
         lease = Lease(None, PROJECT)
         lease.kernel = kernel
         lease.was_held = True
-    coverage = Coverage(test, None, lease, False, has_file_changed, {"a": "a", "b": "b"})
+    dependencies = DependencyGraph({name: {job: COMPLETED} for name, job in (jobs or {}).items()})
+    coverage = Coverage(test, None, lease, False, has_file_changed, {"a": "a", "b": "b"}, dependencies)
     return coverage, " ".join(list_gaps(coverage, PROJECT, (), "finished"))
 
 
@@ -48,7 +50,7 @@ def test_a_lease_tests_no_write_on_a_kernel_that_shows_only_one_waiter(kernel, c
 @pytest.mark.parametrize(
     ("writers", "options", "words"),
     [
-        pytest.param("a", {}, "Only a wrote to visits.log during the test. To test the nodes' turns, let", id="one writer"),
+        pytest.param("a", {}, "Only a wrote to visits.log while the nodes ran. To test the nodes' turns", id="one writer"),
         pytest.param("", {"has_file_changed": False}, "No container wrote to visits.log.", id="no writer"),
         pytest.param("", {"kernel": "6.1", "turns": "a"}, "may only have set the file up.", id="an open was held"),
         pytest.param("", {"kernel": "6.1"}, "The test ended before it could hold one.", id="no open was held"),
@@ -64,6 +66,18 @@ def test_a_pass_names_the_nodes_that_have_overwritten_what_they_had_not_read():
     coverage.test.history.blind_writes.update("aab")
     (gap,) = list_gaps(coverage, PROJECT, (), "finished")
     assert gap.startswith("But a, b overwrote another node's write without reading it first (3 times).")
+
+
+@pytest.mark.parametrize(
+    ("writers", "jobs", "tested"),
+    [
+        pytest.param("jaa", {"a": "j"}, {"a": 2}, id="a job prepares the file for one writer"),
+        pytest.param("jab", {"a": "j", "b": "j"}, {"a": 1, "b": 1}, id="a job prepares the file for two writers"),
+        pytest.param("aaj", {"j": "a"}, {"a": 2}, id="a checker appends its result afterwards"),
+    ],
+)
+def test_a_writer_that_never_ran_beside_another_one_was_not_compared(writers, jobs, tested):
+    assert describe(writers, jobs=jobs)[0].count_tested_writes() == tested
 
 
 def test_a_traced_test_of_all_nodes_has_no_gap():

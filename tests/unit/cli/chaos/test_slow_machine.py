@@ -249,14 +249,14 @@ def meet(delay):
             2.5,
             7.0,
             "while a write of node 0 was delayed by 2.50 s, b came to write too."
-            " So the program breaks when a node is that slow",
+            " So the program breaks when a node is that slow, and perhaps sooner",
             id="a hold of seconds",
         ),
         pytest.param(
             0.02,
             9.9,
             "just after a delay of 6.00 s (pause c), node 0 was about to write, and b came to write too."
-            " So the program breaks when a node is that slow",
+            " So the program breaks when a node is that slow, and perhaps sooner",
             id="after a long pause",
         ),
     ],
