@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from collections import Counter, defaultdict, deque
 from dataclasses import dataclass, field
 from typing import Literal, NamedTuple, Protocol
@@ -26,6 +27,7 @@ class Done(NamedTuple):
     """A call has returned. Its `operation` is None if it has failed, or was no write after all.
 
     It has used `size` bytes from `start` on, or None for the whole rest of the file. `text` is their beginning.
+    `received` has the numbers in the messages that the node has got since it last read the file.
     """
 
     call: int
@@ -35,6 +37,11 @@ class Done(NamedTuple):
     start: int = 0
     size: int | None = None
     text: bytes = b""
+    received: frozenset[str] = frozenset()
+
+    def list_numbers(self) -> set[str]:
+        """Return the numbers in its text."""
+        return set(re.findall("[0-9]+", self.text.decode("latin-1")))
 
     def overwrites(self, other: Done) -> bool:
         """Return whether this change replaces bytes of an earlier one."""
@@ -149,7 +156,8 @@ class AccessHistory:
 
         A read may have another purpose. One that follows the node's own write within its turn may only check that. One before
         its first turn may only show the file, so that counts only if the node writes just what the other one has written.
-        And a node that writes the same text as last time, such as its name, has not used what it read.
+        And a node that writes the same text as last time, such as its name, has not used what it read. Nor need one that
+        has got the new value in a message, as with a token.
         """
         reading = self._readings.get(write.node)
         missed = [each for each in reading.missed if reading.has_emptied or write.overwrites(each)] if reading else []
@@ -157,6 +165,8 @@ class AccessHistory:
         if not (reading and missed) or write.operation == "empty":  # the write that follows shows the text
             return None
         if is_whole and write.text == self._last_texts.get(write.node):
+            return None
+        if (news := missed[-1].list_numbers() - reading.read.list_numbers()) and news <= write.received:
             return None
         is_repeated = is_whole and missed[-1].text == write.text != reading.read.text
         if reading.is_between_turns or (write.node not in self.writers and is_repeated):

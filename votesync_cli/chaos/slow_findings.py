@@ -15,6 +15,7 @@ from votesync_cli.verify.findings import printable_text
 _AFTERMATH_S = 1.0  # after a delay, in which the nodes catch up
 _LONG_DELAY_S = 1.0
 _SHORTEST_DELAY_S = 0.01
+_LOG_DELAY_S = 0.005
 _QUOTED_LINES = 3  # that each of the two nodes has printed
 _HELD = "is about to write, and is HELD by the test"
 _VERBS = {"read": "reads", "write": "writes", "append": "appends", "replace": "replaces the file"}
@@ -25,6 +26,7 @@ class _Step(NamedTuple):
     at: float
     node: str
     text: str
+    is_printed: bool = False
 
 
 def list_involved_nodes(finding: TwoWriters | LostUpdate) -> tuple[str, str]:
@@ -68,12 +70,21 @@ def list_last_steps(
         steps.append(_Step(found_at, finding.second.node, "comes to write too"))
     for node in list_involved_nodes(finding):
         accesses += history.recent[node]
-        lines = [(line.ts, text) for line in printed[node] if line.ts <= found_at and (text := escape_codes(line.line).strip())]
-        steps += [_Step(at, node, f"prints: {printable_text(text.encode())}") for at, text in lines[-_QUOTED_LINES:]]
+        arrivals = [step.at for step in steps if step.node == node]
+        timed = [(_correct_print_time(line.ts, arrivals), escape_codes(line.line).strip()) for line in printed[node]]
+        lines = [(at, text) for at, text in timed if at <= found_at and text]
+        steps += [
+            _Step(at, node, f"prints: {printable_text(text.encode())}", is_printed=True) for at, text in lines[-_QUOTED_LINES:]
+        ]
     steps += [_Step(access.at, access.node, _describe_access(access)) for access in set(accesses)]
-    steps.sort(key=lambda step: step.at)
+    steps.sort(key=lambda step: (step.at, not step.is_printed))
     began = next(step.at for step in steps if step.at)  # an engine may not know when a line was printed
     return [(f"{max(0.0, step.at - began):.3f} s  {names.get(step.node, step.node)}", step.text) for step in steps]
+
+
+def _correct_print_time(at: float, arrivals: Iterable[float]) -> float:
+    """Return when a line was printed. The engine gets it a moment later, perhaps after the node has been stopped."""
+    return next((arrival for arrival in arrivals if arrival < at < arrival + _LOG_DELAY_S), at)
 
 
 def _describe_access(access: Done) -> str:

@@ -50,7 +50,9 @@ class Tracer:
             if line.pop("event") == "arrived":
                 events.append(Arrived(**line))
             else:
-                events.append(Done(**line | {"text": line.get("text", "").encode("latin-1")}))
+                line["text"] = line.get("text", "").encode("latin-1")
+                line["received"] = frozenset(line.get("received", ()))
+                events.append(Done(**line))
         return events
 
     def release_call(self, call: int) -> None:

@@ -16,6 +16,7 @@ import itertools
 import json
 import os
 import random
+import re
 import select
 import signal
 import stat
@@ -40,6 +41,7 @@ CALL_NUMBERS = {
     "sendfile": (40, 71),
     "splice": (275, 76),
     "copy_file_range": (326, 285),
+    "recvfrom": (45, 207),
     "sendto": (44, 206),
     "sendmsg": (46, 211),
     "sendmmsg": (307, 269),
@@ -60,7 +62,7 @@ ARCHITECTURES = (0xC000003E, 0xC00000B7)  # AUDIT_ARCH_X86_64 and AUDIT_ARCH_AAR
 _CALL_NAMES = {(arch, row[column]): name for name, row in CALL_NUMBERS.items() for column, arch in enumerate(ARCHITECTURES)}
 # Which argument of a call is the descriptor that it reads, or the one that it changes.
 _READ_ARGUMENT = dict.fromkeys(("read", "readv", "pread64", "preadv", "preadv2", "splice", "copy_file_range"), 0)
-_READ_ARGUMENT |= {"sendfile": 1}
+_READ_ARGUMENT |= {"sendfile": 1, "recvfrom": 0}
 _WRITE_ARGUMENT = dict.fromkeys(("write", "writev", "pwrite64", "pwritev", "pwritev2", "sendto", "sendmsg", "sendmmsg"), 0)
 _WRITE_ARGUMENT |= {"sendfile": 0, "ftruncate": 0, "fallocate": 0, "splice": 2, "copy_file_range": 2}
 _CALLS_WITH_OFFSET = ("pread64", "preadv", "preadv2", "pwrite64", "pwritev", "pwritev2")
@@ -77,6 +79,7 @@ _WAIT_FOR_THREADS = 0x40000000
 _AT_FDCWD = -100
 _PATH_BYTES = 4096
 _QUOTED_BYTES = 80
+_RECEIVED_BYTES = 2048  # that are kept of each container
 _QUICK_SCAN_S = 0.005  # while a container has no traced process, since it may be about to start
 _SLOW_SCAN_S = 0.2
 _YOUNG_S = 2.0  # for which a new process may still be moved into a container
@@ -148,7 +151,10 @@ def classify_path_call(thread: int, name: str, arguments: Sequence[int], file: P
 
 
 def classify_call(thread: int, name: str, arguments: Sequence[int], file: Path) -> tuple[str, int] | None:
-    """Return the operation and the offset of a call that uses the file or sends to a socket. Raises: OSError."""
+    """Return the operation and the offset of a call on the file or a socket, or the address to which it receives.
+
+    Raises: OSError.
+    """
     if name in _PATH_ARGUMENT:
         return classify_path_call(thread, name, arguments, file)
     for operation, table in ("write", _WRITE_ARGUMENT), ("read", _READ_ARGUMENT):
@@ -159,6 +165,8 @@ def classify_call(thread: int, name: str, arguments: Sequence[int], file: Path) 
         mode = link.stat().st_mode
         if stat.S_ISSOCK(mode) and operation == "write" and descriptor > 2:  # the standard output may be a socket too
             return "send", 0
+        if stat.S_ISSOCK(mode) and name in ("read", "recvfrom"):
+            return "receive", arguments[1]
         if not (stat.S_ISREG(mode) and is_same_file(link, file)):
             continue
         if name in ("ftruncate", "fallocate"):
@@ -196,6 +204,8 @@ class Tracer:
         self._stopped_until: dict[int, float] = {}  # by thread
         self._numbers = itertools.count(1)
         self._readers: set[str] = set()  # that have read since the last change, so that another read says nothing new
+        self._buffers: dict[int, int] = {}  # the address to which a thread is receiving
+        self._received: dict[str, bytes] = {}  # by container, since it last read the file
         self._next_send_delay: dict[str, float] = {}  # the earliest time, by container
         self._random = random.Random()
         self._send_share = self._send_seconds = 0.0
@@ -305,6 +315,9 @@ class Tracer:
         operation, start = access
         if operation == "send":
             return self._choose_send_delay(node, now)
+        if operation == "receive":
+            self._buffers[thread] = start
+            return 0.0
         call = {"call": next(self._numbers), "node": node, "operation": operation}
         send_line(event="arrived", at=time.time(), **call)
         self._calls[thread] = call | {"start": start}
@@ -320,6 +333,8 @@ class Tracer:
 
     def _finish_call(self, thread: int, result: int) -> None:
         """Report what a thread's call has done, if it was reported to have arrived."""
+        if (address := self._buffers.pop(thread, None)) and result > 0:
+            self._keep_received(thread, address, result)
         if (call := self._calls.pop(thread, None)) is None:
             return
         operation = call["operation"]
@@ -333,7 +348,15 @@ class Tracer:
             if operation == "append":
                 call["start"] = max(0, self._file.stat().st_size - result)
             text = read_beginning(self._file, call["start"])[:size]
-        send_line(event="done", at=time.time(), size=size, text=text.decode("latin-1"), **call)
+        received = self._received.pop(call["node"], b"") if operation == "read" else self._received.get(call["node"], b"")
+        numbers = sorted(set(re.findall("[0-9]+", received.decode("latin-1"))))
+        send_line(event="done", at=time.time(), size=size, text=text.decode("latin-1"), received=numbers, **call)
+
+    def _keep_received(self, thread: int, address: int, size: int) -> None:
+        node = self._names[thread]
+        with contextlib.suppress(OSError):  # the thread has been killed
+            data = read_memory(thread, address, min(size, _RECEIVED_BYTES))
+            self._received[node] = (self._received.get(node, b"") + b"\n" + data)[-_RECEIVED_BYTES:]
 
 
 def _collect_stops() -> Iterator[tuple[int, int]]:

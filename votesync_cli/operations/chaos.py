@@ -44,7 +44,7 @@ from votesync_cli.operations.run_outcome import apply_facts, gather_facts
 from votesync_cli.operations.up.old_cluster import OldCluster
 from votesync_cli.operations.up.steps import start_cluster
 from votesync_cli.operations.verification import CheckedRun, CheckOptions, check_run, list_private_directories, record_verdict
-from votesync_cli.progress import is_progress_on_terminal, print_note, print_progress, show_status_line
+from votesync_cli.progress import is_progress_on_terminal, print_note, print_progress, redirect_progress, show_status_line
 from votesync_cli.result import PagePart, plural
 from votesync_cli.system import treat_termination_as_interrupt
 from votesync_cli.verify.next_step import show_next_step
@@ -148,7 +148,8 @@ def _start_first(
         engine = cleanup.enter_context(context.open_engine(options, project))
         run = _create_slow_run(engine, project, settings, starts_nodes=True)
         begun.append((run, evaluation.ClientTraffic.begin(project)))
-        cleanup.callback(_mention_old_content, run, old, settings)
+        if old.old_file:
+            cleanup.callback(_mention_old_content, run, old, settings)
         _print_plan(run, settings)
         with run.watch_start(creates_file=settings.fresh):
             cleanup.callback(run.cancel)
@@ -165,7 +166,7 @@ def _start_first(
 
 def _remove_stopped_services(options: GlobalOptions, project: ComposeProject) -> bool:
     """Return whether no service runs. Those that have finished are then removed, since `up` would not start them again."""
-    with context.open_engine(options, project) as engine:
+    with redirect_progress(lambda _: None), context.open_engine(options, project) as engine:  # the next step says the same
         services = engine.observe(project)
     if any(service.live_state in ACTIVE_STATES for service in services):
         return False
@@ -191,14 +192,15 @@ def _remove_afterwards(options: GlobalOptions, project: ComposeProject) -> Itera
 
 def _mention_old_content(run: SlowRun, old: OldCluster, settings: ChaosSettings) -> None:
     """If a node has read the file that `--fresh` had emptied, say how to test it with the content that it may need."""
-    copy = old.old_file
-    if copy and run.has_read_before_write:
-        file = project_files.relative_to_cwd(run.project.output)
-        print_note(
-            f"A node read {file} while it was still empty. Its old content is in {project_files.relative_to_cwd(copy)}."
-            f" To test with that content, run {format_command('down')}, copy it back,"
-            f" and run {format_command(f'chaos {settings.format_options()}')} without --fresh."
-        )
+    if not run.has_read_before_write:
+        return
+    start = f"A node read {project_files.relative_to_cwd(run.project.output)} while it was still empty."
+    command = f"{format_command(f'chaos {settings.format_options()}')}, without --fresh"
+    if copy := old.old_file:
+        steps = f"run {format_command('down')}, copy it back, and run {command}"
+        print_note(f"{start} Its old content is in {project_files.relative_to_cwd(copy)}. To test with that content, {steps}.")
+    else:
+        print_note(f"{start} Its old content is back in place. To test with that content, run {command}.")
 
 
 def _check_node_count(project: ComposeProject, nodes: int | None) -> None:

@@ -133,7 +133,7 @@ class FileWatch:
         place = f"The old file is in {copies}." if copies else "No copy of the old file could be kept."
         text = f"{project.output.name} has begun again: one of the started programs has emptied it. {place}"
         clients = {client.name for client in project.repeatable_clients}
-        if project.declared_file and not clients:  # its nodes may well keep a single value in it
+        if project.declared_file:  # its nodes may well keep a single value in it
             print_note(f"The started programs have rewritten {project.output.name}. {place}")
         elif not is_done:
             print_warning(text)

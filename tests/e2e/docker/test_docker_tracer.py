@@ -122,6 +122,24 @@ def test_each_way_to_use_the_file_is_seen_and_no_other_file(make_project):
     assert seen == [access for _, expected in steps for access in expected]
 
 
+def test_a_write_comes_with_the_numbers_that_the_node_has_received_since_its_read(make_project):
+    statements = "import socket; a, b = socket.socketpair(); a.send(b'7'); b.recv(9); open('value').read();"
+    statements += "a.send(b'token 42'); b.recv(99); open('value', 'a').write('1')"
+    received = {}
+    with trace(make_project(WAITING_NODE), statements) as tracer:
+
+        def release_calls():
+            for event in tracer.read_events(0.01):
+                if isinstance(event, Arrived):
+                    tracer.release_call(event.call)
+                else:
+                    received[event.operation] = event.received
+            return "append" in received
+
+        until(release_calls, "the write is done")
+    assert received["append"] == {"42"}
+
+
 def test_another_project_stays_untraced_and_a_held_node_goes_on_when_the_helper_is_killed(make_project):
     other = make_project(WAITING_NODE)
     votesync(other, "up", "--no-wait")

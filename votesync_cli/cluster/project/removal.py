@@ -95,7 +95,8 @@ def _is_own_file(path: Path) -> bool:
 def _advise_on_move(project: ComposeProject, source: Path) -> str:
     """Return how to make a path movable, and with it the rest of the cluster's data."""
     if source in _list_declared_files(project):
-        return f"It may belong to root. Run `{format_chown(None, [source])}`, and try again."
+        files = [file for file in _list_declared_files(project) if file.exists()]
+        return f"It may belong to root. Run `{format_chown(None, files)}`, and try again."
     directories = list_root_owned_dirs(project)
     if any(is_inside(source, directory) for directory in directories):
         return f"The cluster's data belongs to root. Run `{format_chown(project, directories)}`, and try again."

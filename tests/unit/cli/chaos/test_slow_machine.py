@@ -20,6 +20,7 @@ class Transcript:
         self.test = SlowTest(["a", "b", "c"], SlowPlan(3, draw_delays(1, 3), starts_nodes), seconds)
         self.now = 100.0
         self.size = 0
+        self.received = frozenset()
         self.progress = Progress()
         self.numbers = itertools.count(1)
         self.actions = []
@@ -50,7 +51,7 @@ class Transcript:
         if call.operation != "read":
             self.size = start + len(text)
             self.progress = self.progress._replace(changed_at=self.now)
-        return self.send(Done(call.call, call.node, call.operation, self.now, start, size, text.encode()))
+        return self.send(Done(call.call, call.node, call.operation, self.now, start, size, text.encode(), self.received))
 
     def play(self, script):
         """Make the calls of `NODE OPERATION [TEXT [OFFSET]]; …`, one after the other. `|` separates turns."""
@@ -187,6 +188,17 @@ def test_a_node_that_overwrites_what_it_has_not_read_loses_an_update(script):
 @pytest.mark.parametrize("script", CORRECT.values(), ids=CORRECT)
 def test_correct_programs_that_come_close_to_a_lost_update_pass(script):
     assert Transcript().play(script) is None
+
+
+@pytest.mark.parametrize(
+    ("received", "is_lost"),
+    [pytest.param({"5", "17"}, False, id="the token has the value"), pytest.param({"17"}, True, id="it has only a clock")],
+)
+def test_a_node_that_has_got_the_missed_value_in_a_message_loses_no_update(received, is_lost):
+    run = Transcript()
+    run.play(WARM_UP + "a read 2 | b read 2; b write 5")
+    run.received = frozenset(received)
+    assert isinstance(run.play("a write 6"), LostUpdate) is is_lost
 
 
 @pytest.mark.parametrize(
