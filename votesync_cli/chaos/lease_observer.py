@@ -80,10 +80,11 @@ class LeaseObserver:
         with self._control.pause_nodes(others) as is_alone:
             self._lease.send_request("take")
             self.wait_for_lease()
-            if is_alone and self._has_written(node, before):
-                self._writers.add(node)
-        for name in self._calls.keys() & ({node} if is_alone else {node, *others}):
-            self._openers.add(name)
+            after = self._read_content()
+        released = {node} if is_alone else {node, *others}
+        self._writers |= _guess_writers(released, self._openers, before, after)
+        self._openers |= released
+        for name in self._calls.keys() & released:
             self._results.append(Done(self._calls.pop(name), name, "open" if name in self._writers else None, time.time()))
         for _ in poll_for(STALL_SECONDS if is_alone and others else 0, _POLL_S):  # an interrupted `open` begins again
             if others.issubset(self._list_waiting_nodes()) or self._lease.size is None:
@@ -110,12 +111,13 @@ class LeaseObserver:
             start = file.read(_COMPARED_BYTES)
         return _Content(file_size(self._file), start)
 
-    def _has_written(self, node: str, before: _Content) -> bool:
-        """Return whether a node that was let go has written.
 
-        Its first `open` may only set the file up, so that counts only if it appends. A later one may rewrite a counter. Once
-        a node has changed the file, each of its opens counts, because a lost update changes nothing.
-        """
-        after = self._read_content()
-        has_appended = after.size > before.size and after.start.startswith(before.start)
-        return has_appended or (node in self._openers and after.size > 0 and after != before)
+def _guess_writers(released: set[str], openers: set[str], before: _Content, after: _Content) -> set[str]:
+    """Return the `released` nodes that seem to have written. The `openers` had opened the file before.
+
+    A node's first `open` may only set the file up, so that counts only if the node was alone and has appended. A later one may
+    rewrite a counter. Once a node has changed the file, each of its opens counts, because a lost update changes nothing.
+    """
+    if len(released) == 1 and after.size > before.size and after.start.startswith(before.start):
+        return released
+    return released & openers if after.size and after != before else set()

@@ -14,6 +14,7 @@ from tests.support.waiting import LIMIT, until
 from votesync_cli.chaos import slow_plan
 from votesync_cli.chaos.lease import Lease
 from votesync_cli.cluster.engines.local.engine import LocalEngine
+from votesync_cli.errors import CommandFailed
 from votesync_cli.verify.answers import Question
 from votesync_cli.verify.conclusion import read_conclusion
 
@@ -188,3 +189,15 @@ def test_a_fresh_test_that_does_not_run_leaves_the_file_in_place(tmp_path, optio
     (tmp_path / "shared_data/output.txt").write_text("old\n", "utf-8")
     votesync(tmp_path, "chaos", "--kinds", "slow", "--fresh", "--engine", "local", option, code=code)
     assert (tmp_path / "shared_data/output.txt").read_text("utf-8") == "old\n"
+
+
+def test_two_writers_are_found_on_an_engine_that_cannot_pause(tmp_path, monkeypatch):
+    """Rootless Docker has no freezer without a control group for each container."""
+
+    def refuse_pause(*_):
+        raise CommandFailed("This engine cannot pause.", "")
+
+    monkeypatch.setattr(LocalEngine, "pause", refuse_pause)
+    write_project(tmp_path, "no lock")
+    done = votesync(tmp_path, "chaos", "--kinds", "slow", "--for", "600s", "--engine", "local", code=3)
+    assert "opened the file for writing too" in done.stdout
