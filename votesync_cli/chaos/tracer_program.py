@@ -269,7 +269,8 @@ class Tracer:
 
     def _attach_process(self, process: int, name: str) -> None:
         """Trace all threads of a process. Raises: OSError."""
-        if Path(f"/proc/{process}/comm").read_bytes().startswith(b"runc:"):  # it is still setting the container up
+        program = os.path.basename(Path(f"/proc/{process}/cmdline").read_bytes().partition(b"\0")[0])
+        if program in (b"", b"runc", b"crun"):  # it is within an `exec`, or is still setting the container up
             return
         tried = set(self._names)
         while threads := set(map(int, os.listdir(f"/proc/{process}/task"))) - tried:
