@@ -103,11 +103,12 @@ class AccessHistory:
     def note_arrival(self, event: Arrived) -> bool:
         """Note a call that is about to be made, and return whether it is a write.
 
-        Until the first write, a node may empty the file. It may also give it a first content, if it has not read it.
+        Until the first write, a node may empty the file. It may also give it a first content, if it has read none.
         """
         if event.operation == "read":
             return False
-        is_blind = event.operation not in ("append", "open") and event.node not in self._readings
+        reading = self._readings.get(event.node)
+        is_blind = event.operation not in ("append", "open") and (reading is None or reading.read.size == 0)
         if not self.writers and (event.operation == "empty" or (is_blind and event.node not in self._initializers)):
             self._setup_calls.add(event.call)
             if event.operation != "empty":

@@ -9,6 +9,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import NamedTuple
 
+from node_runtime.file_system import file_size
 from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS
 from votesync_cli.advice import advise_for, format_command, format_command_line, get_project_flags
 from votesync_cli.chaos import evaluation
@@ -44,7 +45,14 @@ from votesync_cli.operations.run_outcome import apply_facts, gather_facts
 from votesync_cli.operations.up.old_cluster import OldCluster
 from votesync_cli.operations.up.steps import start_cluster
 from votesync_cli.operations.verification import CheckedRun, CheckOptions, check_run, list_private_directories, record_verdict
-from votesync_cli.progress import is_progress_on_terminal, print_note, print_progress, redirect_progress, show_status_line
+from votesync_cli.progress import (
+    is_progress_on_terminal,
+    print_note,
+    print_progress,
+    print_warning,
+    redirect_progress,
+    show_status_line,
+)
 from votesync_cli.result import PagePart, plural
 from votesync_cli.system import treat_termination_as_interrupt
 from votesync_cli.verify.next_step import show_next_step
@@ -99,13 +107,13 @@ def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosRe
             run = _create_run(global_options, engine, project, settings, statuses)
             _print_plan(run, settings)
             traffic = evaluation.ClientTraffic.begin(project)
+        is_stopped_next = bool(begun) and not settings.fresh
         with run.news.follower if run.news else contextlib.nullcontext():
             with run.record_schedule():
                 if run.may_repeat_clients and not run.controls_clients:
                     _repeat_finished_clients(run)
                 run.execute()
-            ending, failures = _wait_for_nodes(run, traffic, settings.drain, statuses)
-        is_stopped_next = bool(begun) and not settings.fresh
+            ending, failures = _wait_for_nodes(run, traffic, settings.drain, statuses, keeps_nodes=not is_stopped_next)
         if is_stopped_next:
             release_spare_copy(run.project)  # `down` would move it, and the verdict would then name a missing file
         checked = _check_file(run, ending)
@@ -142,6 +150,7 @@ def _start_first(
         return None
     begun = []
     old = OldCluster()
+    had_content = bool(file_size(project.output))
 
     @contextlib.contextmanager
     def begin_run(project: ComposeProject) -> Iterator[None]:
@@ -160,7 +169,7 @@ def _start_first(
     with treat_termination_as_interrupt(), advise_for(replace(get_project_flags(), in_place_of_up=command)):
         start_cluster(options, {}, fresh=settings.fresh, watcher=begin_run if is_slow_test else contextlib.nullcontext, old=old)
     if not settings.fresh:
-        stopping.enter_context(_remove_afterwards(options, project))
+        stopping.enter_context(_remove_afterwards(options, project, had_content=had_content))
     return begun[0] if begun else None
 
 
@@ -177,7 +186,7 @@ def _remove_stopped_services(options: GlobalOptions, project: ComposeProject) ->
 
 
 @contextlib.contextmanager
-def _remove_afterwards(options: GlobalOptions, project: ComposeProject) -> Iterator[None]:
+def _remove_afterwards(options: GlobalOptions, project: ComposeProject, *, had_content: bool) -> Iterator[None]:
     """Do what `down` does, however the block ends."""
     with treat_termination_as_interrupt():
         try:
@@ -188,6 +197,11 @@ def _remove_afterwards(options: GlobalOptions, project: ComposeProject) -> Itera
         finally:
             print_progress("Stopping the project, which the test has started.")
             remove_project(options, project, record=True)
+            if had_content and not file_size(project.output):
+                print_warning(
+                    f"{project.output.name} is empty now. A node may have been stopped while it was rewriting the file."
+                    f" Its content from before the test is in {project_files.relative_to_cwd(project.paths.kept)}."
+                )
 
 
 def _mention_old_content(run: SlowRun, old: OldCluster, settings: ChaosSettings) -> None:
@@ -332,7 +346,7 @@ def _repeat_finished_clients(run: ChaosRun) -> None:
 
 
 def _wait_for_nodes(
-    run: ChaosRun, traffic: evaluation.ClientTraffic, limit: float, before: Sequence[NodeStatus]
+    run: ChaosRun, traffic: evaluation.ClientTraffic, limit: float, before: Sequence[NodeStatus], *, keeps_nodes: bool
 ) -> tuple[Ending, list[str]]:
     """Wait for the nodes after the faults. Return how the run has ended, and a sentence for each failure of a node."""
     run.print_step(f"{'All' if run.is_healed else 'Not all'} faults are healed. Waiting for the nodes to write everything.")
@@ -345,7 +359,8 @@ def _wait_for_nodes(
             run.engine, run.project, traffic, limit, run.print_news, only_listen=only_listen
         )
         run.print_news(is_last=True)
-        run.print_step(f"The clients are stopped, the nodes keep running. {format_command('up')} restarts the clients.")
+        if keeps_nodes:
+            run.print_step(f"The clients are stopped, the nodes keep running. {format_command('up')} restarts the clients.")
     show_status_line("")
     failures = list(run.unexpected_exits.values())
     if not run.start_errors:  # a cluster with nodes missing cannot be expected to drain

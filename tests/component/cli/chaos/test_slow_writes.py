@@ -131,6 +131,19 @@ def test_a_project_that_is_down_is_tested_with_its_file_as_it_is_and_stopped_aga
     assert (tmp_path / "shared_data/output.txt").read_text("utf-8").startswith(f"{old}Container")
 
 
+def test_a_file_that_is_empty_after_the_stop_is_named_with_the_copy_of_its_content(tmp_path):
+    write_project(tmp_path, "lock")
+    node = (tmp_path / "node.py").read_text("utf-8")
+    (tmp_path / "node.py").write_text(node.replace("write_message(count)", "OUTPUT.write_bytes(b'')"), "utf-8")
+    (tmp_path / "shared_data").mkdir()
+    (tmp_path / "shared_data/output.txt").write_text("100\n", "utf-8")
+    said = votesync(
+        tmp_path, "chaos", "--kinds", "slow", "--for", "0.1s", "--drain", "0.1s", "--engine", "local", code=3
+    ).stderr
+    assert "output.txt is empty now." in said
+    assert [copy.read_text("utf-8") for copy in (tmp_path / ".votesync/kept").iterdir()] == ["100\n"]
+
+
 FEW_WRITES = """
 import fcntl, os, time
 output = os.environ["SHARED_DIR"] + "/output.txt"

@@ -118,6 +118,12 @@ def test_nodes_that_set_the_file_up_at_once_are_not_held(operation):
     assert [actions for _, actions in calls] == [[Release(1)], [Release(2)], [Release(3)]]
 
 
+def test_nodes_that_find_the_file_empty_may_all_give_it_a_first_value():
+    run = Transcript()
+    run.play("a read | b read")
+    assert [run.arrive(node, "write")[1] for node in "ab"] == [[Release(3)], [Release(4)]]
+
+
 def test_a_late_node_that_empties_the_file_is_a_writer():
     run = Transcript()
     run.play("a append x")
