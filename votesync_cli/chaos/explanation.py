@@ -118,7 +118,8 @@ def advise_next_step(run: ChaosRun, facts: ChaosFacts, outcome: Outcome, options
     if facts.has_awaited_download:
         yield "With --fresh, the nodes start only after any download."
     yield f"To repeat the same {run.noun}s:"
-    if is_fresh or not (facts.has_started_nodes or (facts.delays_writes and run.project.declared_file)):
+    may_need_content = facts.delays_writes and run.project.declared_file and not run.growth.count_messages()
+    if is_fresh or not may_need_content:
         yield FileContent(f"  {format_fresh_chaos(options)}")
         return
     if not facts.has_started_nodes:  # --fresh would empty a file that the nodes may need

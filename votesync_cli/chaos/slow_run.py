@@ -306,11 +306,11 @@ class SlowRun(ChaosRun):
         """Check the file alone, which is quick. The other evidence may explain what that finds, such as a client's restart."""
         if self.project.node_kind.is_built_in or not self.growth.file.is_file():
             return False
-        signs = _list_signs(check(self.growth.file, Evidence(is_running=True, node_kind=self.project.node_kind)))
+        signs = list_signs(check(self.growth.file, Evidence(is_running=True, node_kind=self.project.node_kind)))
         if signs <= self._checked_signs:
             return False
         self._checked_signs |= signs
-        return bool(_list_signs(self.check_run()))
+        return bool(list_signs(self.check_run()))
 
     def _begin_delay(self, delay: BeginDelay) -> None:
         indexes = tuple(index for index, node in enumerate(self.nodes) if node.name == delay.node)
@@ -398,7 +398,7 @@ def list_replicas(nodes: Iterable[Service]) -> list[Service]:
     ]
 
 
-def _list_signs(report: Report) -> set[str]:
+def list_signs(report: Report) -> set[str]:
     """Return what is or may be wrong with a file that is still being written, whatever its format is."""
     file = summarize_file(report)
     return {*file.problems, *file.writer_problems, *file.broken_rules}

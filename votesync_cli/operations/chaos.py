@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -20,7 +21,7 @@ from votesync_cli.chaos.plan import draw_chaos_plan, without_roles
 from votesync_cli.chaos.results import MIN_MESSAGES, ChaosResult, find_inconclusive_reasons, timeline_table
 from votesync_cli.chaos.run import ChaosRun, write_json_lines
 from votesync_cli.chaos.slow_plan import SLOW_KIND
-from votesync_cli.chaos.slow_run import SlowRun
+from votesync_cli.chaos.slow_run import SlowRun, list_signs
 from votesync_cli.cluster.deploy.fault_hints import name_active_faults
 from votesync_cli.cluster.deploy.readiness import agreed_leader
 from votesync_cli.cluster.engines import context
@@ -146,7 +147,7 @@ def _start_first(
         return None
     _check_node_count(project, settings.nodes)
     _choose_kinds(project, settings.kinds)  # a refusal must come before anything is moved
-    if not (settings.fresh or _remove_stopped_services(options, project)):
+    if not (settings.fresh or _prepare_stopped_project(options, project, settings)):
         return None
     begun = []
     old = OldCluster()
@@ -173,12 +174,20 @@ def _start_first(
     return begun[0] if begun else None
 
 
-def _remove_stopped_services(options: GlobalOptions, project: ComposeProject) -> bool:
-    """Return whether no service runs. Those that have finished are then removed, since `up` would not start them again."""
+def _prepare_stopped_project(options: GlobalOptions, project: ComposeProject, settings: ChaosSettings) -> bool:
+    """Return whether no service runs. Those that have finished are then removed, since `up` would not start them again.
+
+    Raises: UsageError if the file already has a mistake, for which the test would blame today's code.
+    """
     with redirect_progress(lambda _: None), context.open_engine(options, project) as engine:  # the next step says the same
         services = engine.observe(project)
-    if any(service.live_state in ACTIVE_STATES for service in services):
-        return False
+        if any(service.live_state in ACTIVE_STATES for service in services):
+            return False
+        if file_size(project.output) and list_signs(_check_now(engine, project)):
+            raise UsageError(
+                f"{project.output.name} still has a mistake of an earlier run, so the test cannot continue that file.",
+                f"To start over with an empty file, run {format_command(f'chaos {settings.format_options()} --fresh')}.",
+            )
     if services:
         print_progress("Removing the project's stopped containers, as `down` does, so that every service starts again.")
         remove_project(options, project, record=True)
@@ -310,10 +319,12 @@ def _create_run(
     return run
 
 
-def _create_slow_run(engine: Engine, project: ComposeProject, settings: ChaosSettings, *, starts_nodes: bool) -> SlowRun:
-    def check_now() -> Report:
-        return check_run(find_project_evidence(project, engine), CheckOptions(saves="never")).report
+def _check_now(engine: Engine, project: ComposeProject) -> Report:
+    return check_run(find_project_evidence(project, engine), CheckOptions(saves="never")).report
 
+
+def _create_slow_run(engine: Engine, project: ComposeProject, settings: ChaosSettings, *, starts_nodes: bool) -> SlowRun:
+    check_now = partial(_check_now, engine, project)
     record, is_brief = _choose_outputs(project, settings)
     return SlowRun(
         engine,

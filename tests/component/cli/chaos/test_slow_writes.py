@@ -127,8 +127,18 @@ def test_a_project_that_is_down_is_tested_with_its_file_as_it_is_and_stopped_aga
     finally:
         votesync(tmp_path, "down")
     assert "opened the file for writing too" in done.stdout
-    assert "  votesync chaos --kinds slow --for 600s --seed 1 --engine local\n" in done.stderr
+    assert "  votesync chaos --kinds slow --for 600s --seed 1 --fresh --engine local\n" in done.stderr
     assert (tmp_path / "shared_data/output.txt").read_text("utf-8").startswith(f"{old}Container")
+
+
+def test_a_project_that_is_down_is_not_blamed_for_the_wrong_order_of_an_earlier_run(tmp_path):
+    write_project(tmp_path, "lock")
+    old = "".join(f"Container {node} \nMensagem: client {node} time: {9 - node} - message: 1\n" for node in (0, 1))
+    (tmp_path / "shared_data").mkdir()
+    (tmp_path / "shared_data/output.txt").write_text(f"{old}{'#' * 56}\n", "utf-8")
+    said = votesync(tmp_path, "chaos", "--kinds", "slow", "--seed", "1", "--engine", "local", code=2).stderr
+    assert "output.txt still has a mistake of an earlier run" in said
+    assert "run `votesync chaos --kinds slow --seed 1 --fresh --engine local`" in said
 
 
 def test_a_file_that_is_empty_after_the_stop_is_named_with_the_copy_of_its_content(tmp_path):
