@@ -37,7 +37,8 @@ from votesync_cli.lab.classroom.grading import NOT_GRADED, grade_class, print_li
 from votesync_cli.programs import end_process, find_compose
 from votesync_cli.result import plural
 from votesync_cli.verify.answers import FAILURES, TITLES, Answer, Question, Reply
-from votesync_cli.verify.outcome import Conclusion, Outcome, decide_outcome
+from votesync_cli.verify.conclusion import Word
+from votesync_cli.verify.outcome import Conclusion, Outcome, decide_outcome, describe_other_format
 from votesync_cli.verify.run_facts import RunFacts
 
 COLUMNS = ("student", "outcome", "messages", "under_pauses", "notes", *(question.value for question in Question))
@@ -64,6 +65,9 @@ NO_SLOW_RESULT = "The test with slow nodes has no result, which is no sign of a 
 FORMAT_RULE = """The format has two lines for each message, as in this example, and a line of 56 # after each round:
   Container 2
   Mensagem: client 2 time: 1797553545915993 - message: 1"""
+# The teacher chooses the options, the machine and the number of messages. A student knows only the rules of the handout.
+ADVICE_FOR_TEACHER = re.compile(r" --|(send|write) more|send at least|still be sending|Use Linux")
+UNPROVEN_RULE = re.compile(r"breaks [\w-]+, which only a history can prove")
 # Of two runs, a failure counts most, and a run that has tested a question counts more than one that has not.
 REPLY_RANKS = (*FAILURES, Reply.YES, Reply.NOT_TESTED)
 
@@ -74,6 +78,7 @@ class Result(NamedTuple):
     """What one run has shown. The `details` support the `answers`, and the `commands` repeat the run.
 
     The `error` says why there was no run, or why it has no answers. Only the teacher can follow the `advice`.
+    The `last_lines` are those of nodes that may hang.
     """
 
     outcome: str
@@ -84,6 +89,8 @@ class Result(NamedTuple):
     heading: str = ""
     answers: Sequence[Answer] = ()
     advice: str = ""
+    word: Word | None = None
+    last_lines: Sequence[str] = ()
 
 
 class Service(NamedTuple):
@@ -386,6 +393,14 @@ def list_details(rows: list[Row], outcome: str) -> list[str]:
     return []
 
 
+def list_last_lines(conclusion: Conclusion) -> list[str]:
+    """Return what each node has printed last, if the run has a finding and the file has stopped while the nodes still ran."""
+    if conclusion.outcome in PASSES or not conclusion.idle_nodes:
+        return []
+    rows = (f"  {node.name} | {node.last_line or '(nothing)'}" for node in conclusion.idle_nodes)
+    return ["The last line that each node has printed:", *rows]
+
+
 def format_commands(project: Project, *tests: str) -> str:
     """Return the command line with which a student starts the project again, and runs these commands of votesync."""
     commands = ["votesync up --fresh", *(f"votesync {words}" for words in tests)]
@@ -412,8 +427,8 @@ def summarize_calm_run(
     is_cut_short = reached_limit and not (required and file.most_messages >= required)
     conclusion = decide_outcome(omit_end_of_run(facts) if is_cut_short else facts)
     details = [*list_details(rows, conclusion.outcome), *filter(None, [summary["older_lines"]])]
-    count = file.unread_lines if file.has_own_format else summary["blocks"]
-    run = Result(conclusion.outcome.value, "", count, details, (), conclusion.heading, conclusion.answers)
+    run = Result(conclusion.outcome.value, "", file.most_messages, details, (), conclusion.heading, conclusion.answers)
+    run = run._replace(word=conclusion.word, last_lines=[] if is_cut_short else list_last_lines(conclusion))
     if is_cut_short:
         run = explain_time_limit(run, None if file.unread_lines else required, reached_limit)
     if conclusion.outcome in PASSES and not (required or clients):
@@ -439,8 +454,9 @@ def check_calm_run(project: Project, result: Path, options: argparse.Namespace) 
     verify = project.run_votesync("verify --json")
     (result / "verify.jsonl").write_text(verify.stdout, "utf-8")
     (result / "output.txt").write_bytes(project.read_output())
+    rows = read_rows(verify)
     run = summarize_calm_run(
-        read_rows(verify),
+        rows,
         options.messages,
         clients,
         project.other_services,
@@ -453,17 +469,19 @@ def check_calm_run(project: Project, result: Path, options: argparse.Namespace) 
     project.run_votesync("verify")
     if run.outcome in (Outcome.NOT_FINISHED, Outcome.NOT_TESTED) and not run.details:
         run = run._replace(details=[verify.stderr])  # it shows where each service has stopped
+        if rows[-1]["facts"]["state"]["stalled_seconds"]:  # its table has the last lines then
+            run = run._replace(last_lines=())
     if run.outcome == Outcome.NOT_FINISHED and project.other_services:  # `verify` does not quote them
         record_last_lines(project)
         run = run._replace(details=[*run.details, LAST_LINES])
     return run._replace(commands=[f"{format_commands(project, f'wait --idle {options.idle}')}; votesync verify"])
 
 
-def omit_options(answer: Answer) -> Answer:
-    """Return an answer of `chaos` without its advice on options, which this script has chosen and a student cannot change."""
+def omit_advice(answer: Answer) -> Answer:
+    """Return an answer of `chaos` without the advice that a student cannot follow."""
     if answer.answer in FAILURES:  # it may quote an error of the student's program, with that program's options
         return answer
-    sentences = [sentence for sentence in answer.evidence.split(". ") if " --" not in sentence]
+    sentences = [sentence for sentence in answer.evidence.split(". ") if not ADVICE_FOR_TEACHER.search(sentence)]
     return answer._replace(evidence=". ".join(sentences) or "too few writes could be tested")
 
 
@@ -471,8 +489,10 @@ def summarize_slow_run(summary: Row, required: int | None, calm: Row, commands: 
     """Return the result for the last row of `chaos --json`, which has run for at most so many `seconds`."""
     conclusion = judge_row(summary, required, calm)
     details = summary["violation"] if conclusion.outcome in FINDINGS else ()
-    answers = list(map(omit_options, conclusion.answers))
+    answers = list(map(omit_advice, conclusion.answers))
     run = Result(conclusion.outcome.value, "", summary["messages"], details, [commands], conclusion.heading, answers)
+    if conclusion.outcome == Outcome.NOT_FINISHED:
+        run = run._replace(last_lines=list_last_lines(conclusion))
     if summary["facts"]["chaos"]["ending"] != "writing":
         return run
     advice = "To give the test with slow nodes more time, raise --pauses."
@@ -519,6 +539,14 @@ def join_details(calm: Result, slow_details: list[str]) -> list[str]:
     return [*first, *second] if list_failures(calm.answers) else [*second, *first]
 
 
+def update_heading(calm: Result, answers: Sequence[Answer]) -> str:
+    """Return the heading of the calm run, without the open questions that the test with slow nodes has answered."""
+    if calm.word is Word.OTHER_FORMAT:
+        return describe_other_format(answers)
+    is_sorted = any(each.question is Question.ORDER and each.answer is Reply.YES for each in answers)
+    return "No mistake found" if calm.word is Word.ORDER_NOT_TESTED and is_sorted else calm.heading
+
+
 def combine_runs(calm: Result, slow: Result | None) -> Result:
     """Return the one verdict that the feedback, the notes and the console give."""
     if slow is None:
@@ -537,13 +565,13 @@ def combine_runs(calm: Result, slow: Result | None) -> Result:
         both = both._replace(details=details, commands=[*calm.commands, *slow.commands])
         if has_calm_passed:
             heading = "The run without delays has passed, but the test with slow nodes has not"
-            return both._replace(outcome=f"{slow.outcome} (with slow nodes)", heading=heading)
+            return both._replace(outcome=f"{slow.outcome} (with slow nodes)", heading=heading, last_lines=slow.last_lines)
         return both._replace(heading=f"Without delays: {calm.heading}. With slow nodes: {slow.heading}")
     if list_failures(answers):
         return both
     has_tested_writers = any(each.question is Question.WRITERS and each.answer is Reply.YES for each in slow.answers)
     remarks = [SLOW_PASS] if has_tested_writers else [NO_SLOW_RESULT, *slow.details]
-    return both._replace(details=[*calm.details, *remarks])
+    return both._replace(heading=update_heading(calm, answers), details=[*calm.details, *remarks])
 
 
 def wrap_texts(texts: Iterable[str], indent: str = "") -> list[str]:
@@ -584,11 +612,13 @@ def format_feedback(verdict: Result) -> str:
     end += format_answers(each for each in others if each not in wrong_format)
     if verdict.error and verdict.answers:
         end = ["The other questions were not tested, because there was no run."]
-    details = wrap_texts([verdict.error, *verdict.details])
+    details = wrap_texts([verdict.error, *(UNPROVEN_RULE.sub("is a mistake", each) for each in verdict.details)])
+    last_lines = [escape_codes(line)[:FEEDBACK_WIDTH] for line in verdict.last_lines]
     repetition = format_repetition(verdict.commands)
-    room = max(MIN_DETAIL_LINES, FEEDBACK_LINES - len(start) - len(end) - len(repetition))
+    room = max(MIN_DETAIL_LINES, FEEDBACK_LINES - len(start) - len(end) - len(last_lines) - len(repetition))
     if len(details) > room:
         details[(room - 1) // 2 : -(room // 2)] = ["…"]
+    details += last_lines
     lines = [*start, *details, *end] if failed else [*start, *end, *details]
     return "\n".join([*lines, *repetition, ""])
 

@@ -2,12 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from math import inf
 
 from votesync_cli.advice import advise_fresh_start, format_command, format_command_line, format_fresh_chaos
-from votesync_cli.cluster.deploy.failures import has_crashed, has_ended, has_finished, have_all_nodes_finished
+from votesync_cli.cluster.deploy.failures import (
+    find_failures,
+    group_failures,
+    has_crashed,
+    has_ended,
+    has_finished,
+    have_all_nodes_finished,
+    name_services,
+)
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.idle_clients import advise_on_sending
 from votesync_cli.cluster.project.services import ComposeProject
@@ -19,6 +27,7 @@ from votesync_cli.evidence.reading.idle_nodes import find_idle_nodes
 from votesync_cli.evidence.reading.missing_file import advise_on_missing_output, has_no_messages
 from votesync_cli.evidence.reading.own_lines import is_binary_file
 from votesync_cli.evidence.reading.stall import describe_run, is_running_client
+from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.notes import FILE_HAS_STOPPED, Note
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.next_step import NextStep
@@ -160,6 +169,15 @@ def _list_stopped(services: Iterable[ServiceState], role: str) -> list[str]:
     return [each.service for each in services if each.role == role and each.exit_code and not has_crashed(each)]
 
 
+def _describe_restart_errors(run_evidence: RunEvidence) -> Iterator[str]:
+    """Yield a clause for each error of nodes that were started again. The engine no longer has their exit code then."""
+    nodes = [each for each in run_evidence.services if each.role == "node" and each.restarts and not has_crashed(each)]
+    for group in group_failures(find_failures(nodes, run_evidence.read_output)):
+        if error := group[0].error:
+            restart = f"{'were' if group[1:] else 'was'} started again by the `restart` policy"
+            yield f"{name_services(group)} printed an error, and {restart} ({escape_for_terminal(error.message)})"
+
+
 def gather_facts(report: Report, run_evidence: RunEvidence) -> RunFacts:
     """Return what the file and the services show now. Raises: OSError."""
     services = sorted(run_evidence.services, key=lambda each: (each.role != "node", each.id, each.service))
@@ -183,6 +201,7 @@ def gather_facts(report: Report, run_evidence: RunEvidence) -> RunFacts:
         have_nodes_finished=have_nodes_finished,
         idle_nodes=idle_nodes,
         written_at=written_at,
+        restart_errors=list(_describe_restart_errors(run_evidence)),
     )
     untested_code = describe_untested_code(report, run_evidence)
     file = summarize_file(report)

@@ -11,7 +11,7 @@ from node_runtime.protocol.formatting import join_with_and
 from votesync_cli.result import plural
 from votesync_cli.verify.answers import FAILURES, FORMAT_QUESTIONS, Answer, Question, Reply
 from votesync_cli.verify.conclusion import PASSES, Conclusion, NodeRow, Outcome, Reason, Word, choose_word
-from votesync_cli.verify.questions import Finding, Severity, has_stopped_after_error, list_findings, may_hang
+from votesync_cli.verify.questions import Finding, Severity, has_stopped_after_error, list_findings, may_hang, may_lack_messages
 from votesync_cli.verify.run_facts import RunFacts
 
 __all__ = ["PASSES", "Conclusion", "Outcome", "decide_outcome"]  # teachers' copies of the script for a class import from here
@@ -47,6 +47,8 @@ def decide_outcome(facts: RunFacts) -> Conclusion:
     is_calm_lock = outcome is Outcome.ORDER_NOT_TESTED and facts.file.is_of_lock and not facts.chaos
     is_idle = severity is Severity.IDLE or (may_hang(facts) and (outcome in PASSES or severity is Severity.IDLE_AFTER_FAULTS))
     word = choose_word(Outcome.NO_MISTAKE if is_calm_lock else outcome, answers, may_hang=is_idle)
+    if word is Word.PASS and facts.state.restart_errors:
+        word = Word.PARTLY_TESTED
     heading = _choose_heading(severity, word, answers, facts, is_calm_lock=is_calm_lock)
     text = "; ".join(_list_clauses(severity, answers, findings))
     evidence = [Reason(_OUTCOMES[each.severity][0], each.text) for each in findings if each.severity is not Severity.NONE]
@@ -76,7 +78,7 @@ def _describe_idle_nodes(facts: RunFacts) -> Iterator[NodeRow]:
     """Yield a row for each node, if the file has stopped and they may hang, or one of them may have died."""
     nodes = facts.state.idle_nodes
     failed = [node for node in nodes if has_stopped_after_error(node, facts)]
-    if facts.untested_code or not (failed or may_hang(facts)):
+    if facts.untested_code or not (failed or may_hang(facts) or may_lack_messages(facts)):
         return
     chaos = facts.chaos
     for node in nodes:
@@ -114,7 +116,7 @@ def _choose_heading(severity: Severity, word: Word, answers: Sequence[Answer], f
     if outcome not in PASSES:
         return heading
     if word is Word.OTHER_FORMAT:
-        return _describe_other_format(answers)
+        return describe_other_format(answers)
     if word is Word.POSSIBLE_MISTAKE:
         return _OUTCOMES[Severity.SIGN][1]
     if is_calm_lock and facts.file.has_own_format:
@@ -128,7 +130,7 @@ def _choose_heading(severity: Severity, word: Word, answers: Sequence[Answer], f
     return heading
 
 
-def _describe_other_format(answers: Sequence[Answer]) -> str:
+def describe_other_format(answers: Sequence[Answer]) -> str:
     """Return the heading for a file whose format differs. That is the only fault only if everything else was tested."""
     untested = [each.question.subject for each in reversed(answers) if each.answer is Reply.NOT_TESTED]
     if not untested:

@@ -85,7 +85,11 @@ def check_running(facts: RunFacts) -> Findings:
     else:
         yield from _check_calm_end(facts)
     yield from (Finding(Reply.PROBABLY_NOT, problem, Severity.SIGN) for problem in _list_errors(facts))
-    if doubtful := _find_doubtful_error(facts):
+    if state.restart_errors and chaos:  # the error may be older than the test, so it leaves the exit code alone
+        yield from (Finding(Reply.NOT_TESTED, error) for error in state.restart_errors)
+    elif state.restart_errors:
+        yield from (Finding(Reply.PROBABLY_NOT, error, Severity.SIGN) for error in state.restart_errors)
+    elif doubtful := _find_doubtful_error(facts):
         text = f"{doubtful.name} printed a traceback ({doubtful.error_lines[-1]}). The file has grown since"
         yield Finding(Reply.NOT_TESTED, f"{text}, but it is not known whether {doubtful.name} still wrote, or had died")
     elif state.finished_clients and not state.running_clients and _may_have_given_up(facts):
@@ -100,7 +104,7 @@ def check_running(facts: RunFacts) -> Findings:
     elif facts.expected_messages and _has_all_messages(facts):
         yield Finding(Reply.YES, "nothing has crashed")
     elif facts.file.has_own_format:
-        yield Finding(Reply.NOT_TESTED, "no crash is known, but nothing shows that the nodes are done")
+        yield Finding(Reply.NOT_TESTED, "nothing shows that the nodes are done")
     else:
         yield Finding(Reply.NOT_TESTED, "it is not known whether any client has finished")
 
@@ -145,6 +149,11 @@ def may_hang(facts: RunFacts) -> bool:
     state = facts.state
     has_stopped = state.idle_nodes and state.needs_no_clients
     return bool(has_stopped or (facts.chaos and facts.chaos.ending == "stalled")) and not is_known_to_be_whole(facts)
+
+
+def may_lack_messages(facts: RunFacts) -> bool:
+    """Return whether the file is short of the expected messages or, without such a number, has fewer of some client."""
+    return not is_known_to_be_whole(facts) and (_may_have_given_up(facts) or _are_counts_uneven(facts))
 
 
 def _has_all_messages(facts: RunFacts) -> bool:
@@ -284,7 +293,8 @@ def check_messages(facts: RunFacts) -> Findings:
     if has_ended and facts.expected_messages and not _has_all_messages(facts):
         count = f"only {file.content} for" if file.unread_lines else f"{file.messages:,} of"
         text = f"the file has {count} the {facts.expected_messages:,} expected messages"
-        if file.is_numbered and not facts.state.running_clients:
+        has_known_cause = facts.state.crashed or facts.state.restart_errors or _list_errors(facts)
+        if file.is_numbered and not (facts.state.running_clients or has_known_cause):
             text += ". Their numbers have no gap, so the nodes may have hung while the clients went on"
         yield Finding(Reply.NO, text, Severity.UNFINISHED)
     if file.has_extra_text and _are_counts_uneven(facts):

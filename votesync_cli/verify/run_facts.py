@@ -95,6 +95,7 @@ class RunState(NamedTuple):
     stopped_nodes: Sequence[str] = ()  # ended by a signal
     idle_nodes: Sequence[IdleNode] = ()
     written_at: float = 0.0  # the Unix time of the last write by anybody, if there are `idle_nodes`
+    restart_errors: Sequence[str] = ()  # a clause for each error of nodes that their `restart` policy has started again
 
 
 class ChaosFacts(NamedTuple):

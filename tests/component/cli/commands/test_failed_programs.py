@@ -208,6 +208,19 @@ def test_a_restart_policy_neither_hides_an_error_nor_repeats_it(lab, name):
     assert take_news(63) == ""
 
 
+@pytest.mark.parametrize(("lines", "answer"), [(TRACEBACK, "probably not"), (["done"], "yes")], ids=["an error", "none"])
+def test_a_node_that_was_started_again_after_an_error_is_named_in_the_first_answer(lab, lines, answer):
+    lab.write(ROUNDS)
+    end(lab, "client0", 100, code=0)
+    end(lab, "client1", 100, code=0)
+    lab.printed["node1"] = lines
+    lab.change("node1", restarts=1)
+    printed = votesync(lab.project.directory, "verify", "--json", quotes_errors=True).stdout
+    running = json.loads(printed.splitlines()[-1])["answers"][0]
+    assert running["answer"] == answer
+    assert ("NameError" in running["evidence"]) == (lines is TRACEBACK)
+
+
 def test_a_stop_does_not_read_like_a_failure(lab):
     end(lab, "node1", 100, code=143)
     end(lab, "node0", 101, code=143)

@@ -16,7 +16,7 @@ from tests.support.run_reports import (
     conclude,
     make_report,
 )
-from votesync_cli.verify.run_facts import ChaosFacts, RunState
+from votesync_cli.verify.run_facts import ChaosFacts, IdleNode, RunState
 from votesync_cli.verify.verdict import Counterexample, Place, Status, Verdict
 
 NUMBERED = Verdict("session-order", Status.PASS, "")
@@ -42,6 +42,7 @@ FORMAT = "no-mistake", f"{DIFFERS}the writers"
 FORMAT_WITHOUT_ORDER = "order-not-tested", f"{DIFFERS}the order and the writers"
 UNREAD = "order-not-tested", f"{DIFFERS}the order, the writers and the messages"
 HANG = SLOW._replace(ending="stalled", calm_messages=9)
+RESTARTED = FINISHED._replace(restart_errors=["a printed an error, and was started again"])
 SECTIONS = Verdict("one-writer", Status.PASS, "")
 LETTERS = {"yes": "y", "no": "n", "probably not": "p", "not tested": "-"}
 # The answers are in the order of the questions: it runs, every message, one writer, earliest first, the format.
@@ -83,6 +84,8 @@ ANSWERS = {
     "too few lines in any format": (OWN_FORMAT, FINISHED, {"expected_messages": 5}, "-n--n", UNFINISHED),
     "a loss or a hang in any format": (OWN_FORMAT, STALLED, {"expected_messages": 5}, "-n--n", UNFINISHED),
     "a crash in any format": (OWN_FORMAT, CRASHED, {}, "n---n", UNFINISHED),
+    "a restart after an error": (CORRECT, RESTARTED, {}, "py-yy", DOUBT),
+    "a restart before the slow test": (CORRECT, RESTARTED, {"chaos": SLOW}, "-yyyy", SLOW_PASS),
     "mixed lines": (make_report(UNFRAMED, PASSED, malformed="mixed"), FINISHED, {}, "y-ny-", MISTAKE),
     "half a message": (make_report(UNFRAMED, PASSED, malformed="broken"), FINISHED, {}, "yn-y-", MISTAKE),
     "a gap in the numbers": (make_report(problems=GAP), FINISHED, {}, "yp-yy", DOUBT),
@@ -120,3 +123,20 @@ def test_each_question_is_answered_on_its_own_and_the_outcome_follows(report, st
     conclusion = conclude(report, state, **facts)
     assert "".join(LETTERS[each.answer] for each in conclusion.answers) == replies
     assert (conclusion.outcome, conclusion.heading) == result
+
+
+@pytest.mark.parametrize(
+    ("counts", "facts", "last_lines"),
+    [
+        pytest.param((2, 2), {"expected_messages": 20}, ["waiting"], id="short of the expected messages"),
+        pytest.param((3, 1), {}, ["waiting"], id="a client has fewer"),
+        pytest.param((3, 1), {"chaos": SLOW}, ["waiting"], id="a client has fewer with slow nodes"),
+        pytest.param((3, 1), {"expected_messages": 4}, [], id="all expected messages"),
+        pytest.param((2, 2), {}, [], id="no sign of a missing message"),
+    ],
+)
+def test_the_last_lines_are_shown_if_messages_may_be_missing_although_the_clients_have_finished(counts, facts, last_lines):
+    report = make_report(PASSED, NUMBERED, message_counts=counts)
+    conclusion = conclude(report, FINISHED._replace(idle_nodes=[IdleNode("a", "waiting")]), **facts)
+    assert [node.last_line for node in conclusion.idle_nodes] == last_lines
+    assert conclusion.outcome == conclude(report, FINISHED, **facts).outcome

@@ -45,6 +45,7 @@ FILES: st.SearchStrategy[FileFacts] = vary(
 STATES: st.SearchStrategy[RunState] = vary(
     FINISHED,
     **{name: [["a"]] for name in ("running_clients", "stopped_clients", "stopped_nodes", "crashed", "problems")},
+    restart_errors=[["a was started again"]],
     finished_clients=[[]],
     unanswered=[1],
     stalled_seconds=[20.0],
@@ -92,6 +93,7 @@ def test_all_displays_agree(facts):
 @settings(max_examples=1000)
 @given(FACTS)
 @example(RunFacts(CORRECT, FINISHED._replace(crashed=["a"]), SLOW))
+@example(RunFacts(CORRECT, FINISHED._replace(restart_errors=["a was started again"]), SLOW))
 def test_no_success_is_shown_beside_a_crash_or_a_failure_that_decides(facts):
     fields = decide_outcome(facts).to_json()
     replies = {row["answer"] for row in fields["answers"] if row["question"] != "format"}
@@ -99,6 +101,9 @@ def test_no_success_is_shown_beside_a_crash_or_a_failure_that_decides(facts):
         assert fields["word"] in ("FAIL", "POSSIBLE MISTAKE", "UNFINISHED", "NOT TESTED")
         assert "No mistake" not in fields["heading"]
         assert fields["outcome"] != "no-mistake"
+    if facts.state.restart_errors:
+        assert fields["word"] != "PASS"
+        assert fields["answers"][0]["answer"] != "yes"
 
 
 @given(FACTS)

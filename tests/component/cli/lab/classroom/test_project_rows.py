@@ -1,5 +1,6 @@
 """examples/check_projects.py gives `no-mistake` only with evidence that the run was complete, and one verdict on both runs."""
 
+import json
 import re
 import runpy
 import subprocess
@@ -8,8 +9,8 @@ from threading import Event
 
 import pytest
 
-from tests.support.cli import ROOT
-from votesync_cli.verify.run_facts import ChaosFacts, FileFacts, RunFacts, RunState
+from tests.support.cli import ROOT, votesync
+from votesync_cli.verify.run_facts import ChaosFacts, FileFacts, IdleNode, RunFacts, RunState
 
 SCRIPT = runpy.run_path(str(ROOT / "examples/check_projects.py"))
 Result = SCRIPT["Result"]
@@ -36,8 +37,8 @@ LOCKED = TESTED._replace(delays_writes=True, required_delays=3, tested_writes=9,
 ANSWER_COLUMNS = SCRIPT["COLUMNS"][5:]
 
 
-def build_row(chaos=None, **changes):
-    facts = RunFacts(SORTED_FILE._replace(**changes), RunState(), chaos)
+def build_row(chaos=None, idle_nodes=(), **changes):
+    facts = RunFacts(SORTED_FILE._replace(**changes), RunState(idle_nodes=idle_nodes), chaos)
     notes = ["The run is not over."]
     return {
         "facts": facts.to_json(),
@@ -227,6 +228,65 @@ def test_neither_the_student_nor_the_teacher_is_told_to_change_an_option_of_chao
     cells, feedback = write_feedback(tmp_path, summarize(FINISHED, required=30), summarize_slow(chaos))
     assert "--" not in feedback
     assert re.findall(r"--\w+", cells["notes"]) == (["--pauses"] if chaos.ending == "writing" else [])
+
+
+@pytest.mark.parametrize(
+    "chaos",
+    [
+        pytest.param(LOCKED._replace(gaps=["The test ended early. To get those too, let the clients send more."]), id="a gap"),
+        pytest.param(LOCKED._replace(ending="finished", written=6), id="too few messages"),
+        pytest.param(LOCKED._replace(ending="finished", tested=1, tested_writes=1), id="too few delays"),
+    ],
+)
+def test_the_student_is_not_told_to_send_more_than_the_handout_asks(tmp_path, chaos):
+    _, feedback = write_feedback(tmp_path, summarize(FINISHED, required=30), summarize_slow(chaos))
+    assert "send" not in feedback
+
+
+def test_the_feedback_names_no_rule_of_verify(tmp_path):
+    messages = "".join(f"Container 0\nMensagem: client 0 time: {n} - message: {n}\n{'#' * 56}\n" for n in (1, 2, 4, 5, 6, 7))
+    (tmp_path / "output.txt").write_text(messages, "utf-8")
+    printed = votesync(tmp_path, "verify", "output.txt", "--json").stdout
+    assert "breaks no-loss" in printed
+    run = SCRIPT["summarize_calm_run"](list(map(json.loads, printed.splitlines())), 7, [], [])
+    feedback = " ".join(write_feedback(tmp_path, run)[1].split())
+    assert "If the clients count their messages, that is a mistake." in feedback
+    assert "no-loss" not in feedback
+
+
+@pytest.mark.parametrize("is_calm", [True, False], ids=["without delays", "with slow nodes"])
+def test_a_hang_behind_finished_clients_shows_the_last_line_of_each_node(tmp_path, is_calm):
+    hang = {"messages": 12, "idle_nodes": [IdleNode("a", "waiting for b"), IdleNode("b")]}
+    calm = summarize(FINISHED, required=30, **(hang if is_calm else {}))
+    _, feedback = write_feedback(tmp_path, calm, summarize_slow(LOCKED._replace(ending="finished"), **hang))
+    assert feedback.count("has printed:\n  a | waiting for b\n  b | (nothing)\n") == 1
+
+
+def test_the_feedback_guesses_no_hang_beside_a_traceback(tmp_path):
+    dead = IdleNode("a", "KeyError: 1", ["Traceback", "KeyError: 1"], error_at=2.0)
+    _, feedback = write_feedback(tmp_path, summarize(FINISHED, required=30, messages=12, is_numbered=True, idle_nodes=[dead]))
+    assert "KeyError: 1" in feedback
+    assert "hung" not in feedback
+
+
+@pytest.mark.parametrize(
+    ("changes", "heading"),
+    [
+        ({"format_differences": ["line 3 is empty"]}, "Only the format differs."),
+        ({"untested_order": "all times are equal"}, "No mistake found."),
+    ],
+)
+def test_the_heading_follows_from_the_answers_of_both_runs(tmp_path, changes, heading):
+    cells, feedback = write_feedback(tmp_path, summarize(FINISHED, required=30, **changes), summarize_slow())
+    assert feedback.splitlines()[1] == heading
+    assert cells["notes"].startswith(heading)
+
+
+@pytest.mark.parametrize("messages", [0, 12], ids=["no message is recognized", "some are"])
+def test_a_file_in_another_format_is_counted_in_lines_as_in_its_answer(tmp_path, messages):
+    cells, feedback = write_feedback(tmp_path, summarize(FINISHED, required=30, messages=messages, unread_lines=36))
+    assert cells["messages"] == 36
+    assert "Not tested: 36 lines" in feedback
 
 
 def test_a_wrong_format_is_shown_the_right_one(tmp_path):
