@@ -45,7 +45,7 @@ def decide_outcome(facts: RunFacts) -> Conclusion:
     severity = min(each.severity for question, found in by_question.items() if question.decides for each in found)
     outcome = _OUTCOMES[severity][0]
     is_calm_lock = outcome is Outcome.ORDER_NOT_TESTED and facts.file.is_of_lock and not facts.chaos
-    is_idle = severity is Severity.IDLE or (may_hang(facts) and (outcome in PASSES or severity is Severity.IDLE_AFTER_FAULTS))
+    is_idle = _is_done_or_hanging(severity, facts)
     word = choose_word(Outcome.NO_MISTAKE if is_calm_lock else outcome, answers, may_hang=is_idle)
     if word is Word.PASS and facts.state.restart_errors:
         word = Word.PARTLY_TESTED
@@ -72,6 +72,13 @@ def _list_clauses(severity: Severity, answers: Sequence[Answer], findings: Seque
     if _OUTCOMES[severity][0] in PASSES:
         return [each.evidence for each in answers if each.question.decides or each.answer in FAILURES]
     return [each.text for each in findings if each.severity is severity or each.reply in FAILURES]
+
+
+def _is_done_or_hanging(severity: Severity, facts: RunFacts) -> bool:
+    """Return whether the file has stopped while services run, and that is the worst that is known."""
+    if _OUTCOMES[severity][0] in PASSES:  # clients that await no answer also finish while the nodes hang
+        return may_hang(facts) or bool(facts.state.idle_nodes and may_lack_messages(facts))
+    return severity is Severity.IDLE or (severity is Severity.IDLE_AFTER_FAULTS and may_hang(facts))
 
 
 def _describe_idle_nodes(facts: RunFacts) -> Iterator[NodeRow]:

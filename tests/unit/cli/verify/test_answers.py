@@ -140,3 +140,4 @@ def test_the_last_lines_are_shown_if_messages_may_be_missing_although_the_client
     conclusion = conclude(report, FINISHED._replace(idle_nodes=[IdleNode("a", "waiting")]), **facts)
     assert [node.last_line for node in conclusion.idle_nodes] == last_lines
     assert conclusion.outcome == conclude(report, FINISHED, **facts).outcome
+    assert not (last_lines and conclusion.word == "PASS")
