@@ -512,9 +512,11 @@ def test_an_ordinary_user_catches_two_writers_and_a_killed_test_leaves_no_contai
     shutil.copy(ROOT / "tests/support/lone_writer.py", project.directory / "node.py")
     project.cli(*UP)
     nodes = list_container_ids(project)
-    assert "came to write too" in project.cli("chaos", "--kinds", "slow", code=3).stdout
-    until(lambda: list_container_ids(project) == nodes, "the first tracer is removed")
+    said = project.cli("chaos", "--kinds", "slow", code=3).stdout
+    may_use_lease = ENGINE in {"rootless", "podman"}  # without systemd, their containers may have no control groups
+    assert "came to write too" in said or (may_use_lease and "opened the file for writing too" in said)
+    until(lambda: list_container_ids(project) == nodes, "the first helper is removed")
     with project.begin("chaos", "--kinds", "slow") as process:
         next(line for line in process.stderr if "hold a write" in line)
         process.kill()
-    until(lambda: list_container_ids(project) == nodes, "the second tracer is removed")
+    until(lambda: list_container_ids(project) == nodes, "the second helper is removed")

@@ -98,6 +98,7 @@ class AccessHistory:
         self._overwriters: set[str] = set()
         self._readings: dict[str, _Reading] = {}
         self._initializers: set[str] = set()
+        self._first_content: Done | None = None
         self._setup_calls: set[int] = set()
 
     def note_arrival(self, event: Arrived) -> bool:
@@ -134,7 +135,7 @@ class AccessHistory:
         previous = self.last_change
         self.last_change = event
         if event.call in self._setup_calls:
-            return None
+            return self._compare_first_contents(event)
         if self.writers and event.node not in self._informed and previous and previous.text and event.overwrites(previous):
             self.blind_writes[event.node] += 1
         self._informed = {event.node}
@@ -151,6 +152,14 @@ class AccessHistory:
             if node != event.node:
                 reading.missed = [*reading.missed[-_KEPT_ACCESSES:], event]
         return lost
+
+    def _compare_first_contents(self, write: Done) -> LostUpdate | None:
+        """Return the lost update if a node has found the file empty, and replaces another node's content by a different one."""
+        if not write.text:
+            return None
+        first = self._first_content = self._first_content or write
+        reading = self._readings.get(write.node)
+        return LostUpdate(reading.read, first, write) if reading and first.text != write.text else None
 
     def _find_lost_update(self, write: Done) -> LostUpdate | None:
         """Return the update that a write destroys, although its node has read the file in order to make it.

@@ -82,7 +82,7 @@ class Conclusion(NamedTuple):
         reasons = [each.evidence for each in self.answers if each.is_failure]
         if self.outcome not in PASSES or self.word is Word.ORDER_NOT_TESTED:
             reasons += [each.text for each in self.evidence]
-        elif self.word is Word.PARTLY_TESTED:
+        elif self.word in (Word.PARTLY_TESTED, Word.DONE_OR_HANGS):
             reasons += [each.evidence for each in self.answers if each.question is Question.MESSAGES]
         return f"{self.heading}: {reasons[0]}." if reasons else f"{self.heading}."
 

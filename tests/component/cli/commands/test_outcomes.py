@@ -171,7 +171,8 @@ PAGES = {
         {},
         0,
         "INCONCLUSIVE",
-        "No mistake found: 5 messages, 2 to 3 from each of 2 clients. Check that some clients have really sent fewer.",
+        "The run is either done or hangs: 5 messages, 2 to 3 from each of 2 clients."
+        " Check that some clients have really sent fewer.",
     ),
     "a node has crashed": (GOOD, CRASHED, 0, "FAIL", "Not finished: node1 crashed."),
 }

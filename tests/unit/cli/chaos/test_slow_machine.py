@@ -170,6 +170,7 @@ LOST = {
     "reads before it takes the lock": WARM_UP + "a read 2 | b read 2; b empty; b write 5 | a empty; a write 3",
     "replaces the file by a rename": WARM_UP + "a read 2 | b read 2; b replace 5 | a replace 3",
     "empties the file, and appends the new value": WARM_UP + "a read 2 | b read 2; b write 5 | a empty; a append 3",
+    "both find the file empty, and add their own amount": "a read | b read | a empty; a write 10 | b empty; b write 25",
     "writes in place": WARM_UP + "a read 2 | b read 2; b write 5 | a write 3",
     "keeps the value from its start": "a read 100 | b read 100 | a empty; a write 110 | b empty; b write 110",
 }
@@ -182,6 +183,7 @@ CORRECT = {
     "checks its own write within the lock": "a write a; a read a | b write b; b read b | " * 3 + "a write a",
     "shows all records, and rewrites only its own": WARM_UP + "a read 2 | b write y 10 | a write x 20",
     "shows who was last, then writes its own name": "a read - | a write a | b write b | a read b | b write b | a write a",
+    "both find the file empty, and write the same first value": "a read | b read | a write 0 | b write 0",
     "all nodes write the first value": "a write 0 | b write 0 | a read 0; a write 1 | b read 1; b write 2",
 }
 
