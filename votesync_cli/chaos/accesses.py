@@ -95,7 +95,6 @@ class AccessHistory:
         self._informed: set[str] = set()  # the nodes that have read or made the last write
         self._latest_writer = ""  # it may still be waiting
         self._last_texts: dict[str, bytes] = {}  # that each node has written
-        self._overwriters: set[str] = set()
         self._readings: dict[str, _Reading] = {}
         self._initializers: set[str] = set()
         self._first_content: Done | None = None
@@ -119,8 +118,8 @@ class AccessHistory:
         return True
 
     def may_be_within_turn(self, node: str) -> bool:
-        """Return whether a read by a node that overwrites the file would follow its own write, with no other in between."""
-        return node == self._latest_writer and node in self._overwriters
+        """Return whether a read by a node would follow its own write, with no other in between."""
+        return node == self._latest_writer
 
     def note_result(self, event: Done) -> LostUpdate | None:
         """Note what a call has done, and return the update that it has lost, if any."""
@@ -146,8 +145,6 @@ class AccessHistory:
             self._readings.pop(event.node, None)
             self.writers.add(event.node)
             self._last_texts[event.node] = event.text
-        if event.operation != "append":
-            self._overwriters.add(event.node)
         for node, reading in self._readings.items():
             if node != event.node:
                 reading.missed = [*reading.missed[-_KEPT_ACCESSES:], event]

@@ -206,6 +206,7 @@ class Tracer:
         self._readers: set[str] = set()  # that have read since the last change, so that another read says nothing new
         self._buffers: dict[int, int] = {}  # the address to which a thread is receiving
         self._received: dict[str, bytes] = {}  # by container, since it last read the file
+        self._delays_after_send: dict[int, float] = {}  # in seconds, by thread
         self._next_send_delay: dict[str, float] = {}  # the earliest time, by container
         self._random = random.Random()
         self._send_share = self._send_seconds = 0.0
@@ -301,6 +302,7 @@ class Tracer:
         seconds = 0.0
         if header & 0xFF == _EXIT:
             self._finish_call(thread, number)
+            seconds = self._delays_after_send.pop(thread, 0.0)
         elif header & 0xFF == _ENTRY and (name := _CALL_NAMES.get((header >> 32 & 0xFFFFFFFF, number))):
             seconds = self._begin_call(thread, name, arguments, now)
         self._stopped_until[thread] = now + seconds
@@ -315,7 +317,7 @@ class Tracer:
             return 0.0
         operation, start = access
         if operation == "send":
-            return self._choose_send_delay(node, now)
+            return self._choose_send_delay(thread, node, now)
         if operation == "receive":
             self._buffers[thread] = start
             return 0.0
@@ -324,13 +326,19 @@ class Tracer:
         self._calls[thread] = call | {"start": start}
         return _LONGEST_STOP_S
 
-    def _choose_send_delay(self, node: str, now: float) -> float:
-        """Delay a share of the sends, but leave each container half of its time, however much it sends."""
+    def _choose_send_delay(self, thread: int, node: str, now: float) -> float:
+        """Delay a share of the sends, but leave each container half of its time, however much it sends.
+
+        A delay before the call lets requests cross. One after it lets the answer arrive before the sender is ready for it.
+        """
         if now < self._next_send_delay.get(node, 0.0) or self._random.random() >= self._send_share:
             return 0.0
         seconds = self._random.uniform(0, self._send_seconds)
         self._next_send_delay[node] = now + 2 * seconds
-        return seconds
+        if self._random.getrandbits(1):
+            return seconds
+        self._delays_after_send[thread] = seconds
+        return 0.0
 
     def _finish_call(self, thread: int, result: int) -> None:
         """Report what a thread's call has done, if it was reported to have arrived."""
