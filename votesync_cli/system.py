@@ -51,7 +51,8 @@ def sync_path(path: os.PathLike[str]) -> None:
 def is_open_for_writing(path: os.PathLike[str]) -> bool:
     """Return whether a process, also one in a container, is known to have a file open for writing.
 
-    Only Linux tells, and only to root or the file's owner: it refuses a read lease then. Raises: OSError.
+    Only Linux tells, and only to root or the file's owner: it refuses a read lease then. On NFS and SMB, the answer is
+    always False. Raises: OSError.
     """
     with open(path, "rb") as file:
         return _take_lease(file.fileno(), is_exclusive=False) == errno.EAGAIN and not _is_on_network(file.fileno())

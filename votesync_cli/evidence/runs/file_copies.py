@@ -69,7 +69,10 @@ def _choose_mode(original: os.stat_result, copy: os.stat_result) -> int:
 
 
 def release_large_copy(project: ComposeProject) -> None:
-    """Release the spare copy at the end of a command if the disk is so full that the cluster may need its room."""
+    """Release the spare copy at the end of a command if the disk is so full that the cluster may need its room.
+
+    If the file still has all of the copy, the copy is deleted, so a program that empties the file later loses that content.
+    """
     size = file_size(project.paths.locate_spare_copy(project.name))
     with suppress_and_log(OSError):  # the file system does not tell its size
         if size and (disk := shutil.disk_usage(project.state_dir)).total and size > disk.free * _MAX_SPARE_SHARE:

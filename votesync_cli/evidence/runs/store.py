@@ -117,7 +117,9 @@ class Run:
     starts: tuple[Start, ...] = ()  # oldest first; versions up to 0.13.0 did not record them
     containers: Mapping[str, str] = field(default_factory=dict)  # of the nodes with which `up` began it, by service
     has_other_nodes: bool = False  # some of those were replaced without votesync, and their logs with them
-    has_failed_update: bool = False  # the last `up` failed before it had changed a service, as in a build
+    # The last `up` failed before it had changed a service, as in a build. An `up` that refuses to begin, as for an invalid
+    # compose file, leaves this as it is.
+    has_failed_update: bool = False
 
     @property
     def name(self) -> str:
