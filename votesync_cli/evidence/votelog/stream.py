@@ -5,7 +5,7 @@ comes before the first round that ended after it and that its node's log had not
 leave open. No clock is read here: `now` is passed in.
 
 A round is emitted when it is known to be written and every other node's log has progressed as far, so the order in which lines
-arrive does not matter. A node that has been silent for `hold_back` seconds is not waited for until it logs something again.
+arrive does not matter. A node that has been silent for `HOLD_BACK_SECONDS` is not waited for until it logs something again.
 """
 
 from __future__ import annotations
@@ -70,15 +70,11 @@ class _PendingEvent(NamedTuple):
 class VoteStream:
     """Takes log lines, which have to be in order for each node, and returns rounds and cluster events in one order.
 
-    `nodes` are the nodes to wait for; the logs may name more. `hold_back` is in seconds; 0 means to wait forever. About
-    `max_buffered` rounds are buffered at most.
+    `nodes` are the nodes to wait for; the logs may name more. About `max_buffered` rounds are buffered at most.
     """
 
-    def __init__(
-        self, nodes: Iterable[int] = (), *, hold_back: float = HOLD_BACK_SECONDS, max_buffered: int = MAX_BUFFERED
-    ) -> None:
+    def __init__(self, nodes: Iterable[int] = (), *, max_buffered: int = MAX_BUFFERED) -> None:
         self._nodes: dict[int, _NodeProgress] = {node: _NodeProgress() for node in nodes}
-        self._hold_back = hold_back
         self._max_buffered = max_buffered
         self._reader = LogReader()
         self._cluster = 0
@@ -150,7 +146,7 @@ class VoteStream:
         self._emit_events(list(self._pending), items)
 
     def _is_overdue(self, event: Event, now: float) -> bool:
-        return self._hold_back > 0 and now - event.read_at >= self._hold_back
+        return now - event.read_at >= HOLD_BACK_SECONDS
 
     def _is_settled(self, index: int, end: Event, now: float) -> bool:
         """Return whether no log can add anything before the end of this round.

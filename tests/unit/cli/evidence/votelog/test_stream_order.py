@@ -127,7 +127,7 @@ def test_the_stream_waits_for_a_dead_node_only_once():
     maker.run_overlapping_rounds()
     maker.kill(2)
     maker.run_overlapping_rounds(3)
-    stream = VoteStream(range(3), hold_back=0.3)
+    stream = VoteStream(range(3))
     feed(stream, maker.merged_events(), now=10.0)
     assert [view.round for view in only_rounds(stream.take_ready(now=10.1))] == [2]
     assert [view.round for view in only_rounds(stream.take_ready(now=10.31))] == [3, 4, 5]
@@ -139,7 +139,7 @@ def test_the_stream_waits_for_a_dead_node_only_once():
 
 def test_an_event_of_an_idle_cluster_is_not_held_back():
     maker = FakeCluster(3)
-    stream = VoteStream(range(3), hold_back=0.3)
+    stream = VoteStream(range(3))
     feed(stream, maker.merged_events(), now=1.0)
     assert stream.take_ready(now=1.2) == []
     assert "leader@0" in labels(stream.take_ready(now=1.3))
