@@ -32,6 +32,11 @@ def format_count(number: int | None) -> str:
     return "-" if number is None else f"{number:,}"
 
 
+def format_range(noun: str, first: int, last: int) -> str:
+    """Return `round 5` or `rounds 5 to 9`."""
+    return f"{noun} {first}" if first == last else f"{noun}s {first} to {last}"
+
+
 def shorten_text(text: str, length: int) -> str:
     """Return the first `length` characters of a text, and an ellipsis if it has more."""
     return text if len(text) <= length else f"{text[:length]}…"

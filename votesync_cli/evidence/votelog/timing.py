@@ -90,11 +90,6 @@ class TurnHold(NamedTuple):
         return None
 
 
-def describe_turns(turn: int, upto: int) -> str:
-    """Return `turn 3` or `turns 3 to 5`."""
-    return f"turn {turn}" if turn == upto else f"turns {turn} to {upto}"
-
-
 def proposed_at(proposal: Proposal) -> int | None:
     """Return when the leader made the proposal, or None if that is unknown."""
     times = [proposal.ballot.t] if proposal.ballot else []

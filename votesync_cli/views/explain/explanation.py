@@ -26,11 +26,10 @@ from votesync_cli.evidence.votelog.fault_intervals import find_fault_periods
 from votesync_cli.evidence.votelog.incidents import find_majority_losses, list_incidents
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage
 from votesync_cli.evidence.votelog.rounds import Proposal, RoundTrace
-from votesync_cli.evidence.votelog.text import format_duration
+from votesync_cli.evidence.votelog.text import format_duration, format_range
 from votesync_cli.evidence.votelog.timing import (
     CastVote,
     TurnHold,
-    describe_turns,
     list_cast_votes,
     list_holds,
     list_replaced_proposals,
@@ -252,7 +251,7 @@ def _round_steps(trace: RoundTrace, block_hold: TurnHold | None) -> Iterator[Exp
     for stall in trace.timeouts:
         yield ExplainedStep(stall.t, "stalled", stall.node, describe_event(stall))
     for hold in list_holds(trace):
-        wrote = f"node {hold.writer} wrote {describe_turns(hold.turn, hold.last_turn)}"
+        wrote = f"node {hold.writer} wrote {format_range('turn', hold.turn, hold.last_turn)}"
         if hold.stale_write is not None:
             harmless = "with a stale permission: the same bytes in the same place, no harm done"
             yield ExplainedStep(hold.stale_write.t, "wrote", hold.writer, f"{wrote} {harmless}")

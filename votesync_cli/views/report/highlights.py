@@ -15,11 +15,10 @@ from votesync_cli.evidence.votelog.elections import find_elections
 from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Follow, Refused, Voted
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.rounds import RoundTrace
-from votesync_cli.evidence.votelog.text import format_duration
+from votesync_cli.evidence.votelog.text import format_duration, format_range
 from votesync_cli.evidence.votelog.timing import list_replaced_proposals, proposed_at
 from votesync_cli.evidence.votelog.vote_stats import RoundStats
 from votesync_cli.evidence.votelog.wording import describe_event
-from votesync_cli.views.timeline.captions import describe_rounds
 from votesync_cli.views.timeline.diagram import DiagramScope, Timeline, Violation, draw_timeline
 from votesync_cli.views.timeline.svg import render_svg
 
@@ -76,7 +75,7 @@ class Highlight:
         """A name such as `round 4`, `rounds 4 to 6` or `round 9 to the end`."""
         if self.last is None:
             return f"round {self.first} to the end"
-        return describe_rounds(self.first, self.last)
+        return format_range("round", self.first, self.last)
 
 
 @dataclass(slots=True)

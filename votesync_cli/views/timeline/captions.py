@@ -9,7 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 
 from votesync_cli.evidence.votelog.cluster_state import ClusterState
 from votesync_cli.evidence.votelog.events import Ballot
-from votesync_cli.evidence.votelog.text import format_nodes, spell_number
+from votesync_cli.evidence.votelog.text import format_nodes, format_range, spell_number
 from votesync_cli.result import plural
 from votesync_cli.verify.wording import capitalize
 from votesync_cli.views.timeline.fault_captions import describe_fault_changes
@@ -26,11 +26,6 @@ _PROCESS_WORDS = {
 def describe_share(count: int, state: ClusterState) -> str:
     """Return a share of the voters, such as `two of five`."""
     return f"{spell_number(count)} of {spell_number(len(state.voters))}"
-
-
-def describe_rounds(first: int, last: int) -> str:
-    """Return `round 5` or `rounds 5 to 9`."""
-    return f"round {first}" if first == last else f"rounds {first} to {last}"
 
 
 def summarize_state(state: ClusterState) -> str:
@@ -198,7 +193,7 @@ def describe_stuck(first: Ballot, last_round: int, state: ClusterState) -> list[
     """Return sentences on the rounds that a leader proposes although it cannot reach a majority."""
     share = describe_share(len(state.reachable_voters(first.node)), state)
     return [
-        f"Node {first.node} proposes {describe_rounds(first.round, last_round)}, but reaches only {share} nodes.",
+        f"Node {first.node} proposes {format_range('round', first.round, last_round)}, but reaches only {share} nodes.",
         "That is not a majority, so the messages wait.",
     ]
 
@@ -209,7 +204,7 @@ def describe_log_changes(dropped: dict[int, range], caught_up: Iterable[int]) ->
     for rounds in dict.fromkeys(dropped.values()):
         nodes = sorted(node for node in dropped if dropped[node] == rounds)
         sentences.append(
-            f"The leader overwrites the undecided {describe_rounds(rounds[0], rounds[-1])} of {format_nodes(nodes)}."
+            f"The leader overwrites the undecided {format_range('round', rounds[0], rounds[-1])} of {format_nodes(nodes)}."
         )
     if nodes := sorted(caught_up):
         catch = "catch" if len(nodes) > 1 else "catches"

@@ -12,8 +12,7 @@ from operator import attrgetter, itemgetter
 
 from votesync_cli.evidence.votelog.activity import PeerMessage
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
-from votesync_cli.evidence.votelog.text import format_duration
-from votesync_cli.evidence.votelog.timing import describe_turns
+from votesync_cli.evidence.votelog.text import format_duration, format_range
 from votesync_cli.views.timeline.axis import Axis
 from votesync_cli.views.timeline.diagram import PROCESS_STATES, Arrow, Band, DiagramPoint, Timeline
 from votesync_cli.views.timeline.labels import ROW_HEIGHT, LabelledBar, place_bars
@@ -262,7 +261,7 @@ class _SvgDiagram:
             end = self._x(bar.end)
             node = self._diagram.title_of(bar.lane)
             if self._diagram.has_votes:
-                text = f"{node} holds the permission: {describe_turns(bar.turn, bar.upto)} of round {bar.round}"
+                text = f"{node} holds the permission: {format_range('turn', bar.turn, bar.upto)} of round {bar.round}"
             else:
                 text = f"{node} is in the critical section"
             shade = "" if bar.sure else ' opacity=".5"'

@@ -15,8 +15,7 @@ from rich.console import Console
 from votesync_cli.evidence.votelog.activity import PeerMessage
 from votesync_cli.evidence.votelog.events import ClusterEvent, Fault, Grant, Heal, Vote
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
-from votesync_cli.evidence.votelog.text import format_duration, format_nodes, shorten_text, spell_out_symbols
-from votesync_cli.evidence.votelog.timing import describe_turns
+from votesync_cli.evidence.votelog.text import format_duration, format_nodes, format_range, shorten_text, spell_out_symbols
 from votesync_cli.views.terminal import UNLIMITED_WIDTH, colorize
 from votesync_cli.views.timeline.diagram import PROCESS_STATES, Arrow, Bar, DiagramPoint, Timeline
 from votesync_cli.wrapping import wrap_line
@@ -204,7 +203,7 @@ def _item_for_bar(bar: Bar, granting_lane: int | None, timeline: Timeline) -> Di
         return DiagramItem(bar.start, 5, bar.lane, "█", text, bar.round)
     if not bar.sure:
         length = f"about {length}"
-    text = f"may write for {length} ({describe_turns(bar.turn, bar.upto)})"
+    text = f"may write for {length} ({format_range('turn', bar.turn, bar.upto)})"
     other_lanes = () if granting_lane is None else (granting_lane,)
     return DiagramItem(bar.start, 5, bar.lane, "█", text, bar.round, other_lanes, "•")
 
