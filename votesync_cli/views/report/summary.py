@@ -309,7 +309,10 @@ def _describe_end(incident: Incident, origin: int) -> str:
 def _name_fault(incident: Incident, article: str) -> str:
     """Return the title of a fault as the subject of a sentence. That of a partition is a noun already."""
     span = incident.span
-    return f"{article} {span.title}" if span.sides else f'the {"delay" if span.is_delay else "fault"} "{span.title}"'
+    if span.sides:
+        return f"{article} {span.title}"
+    noun = "delay" if span.is_delay else "fault"
+    return f'the {noun} "{span.title}"'
 
 
 def _describe_verdict(verdict: Report | None, clients: ClientSummary | None) -> Iterator[str]:
