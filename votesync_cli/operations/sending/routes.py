@@ -26,7 +26,7 @@ from votesync_cli.chaos.fault_parser import ROLES
 from votesync_cli.chaos.inject import resolve_role
 from votesync_cli.cluster.engines.base import Engine, ServiceState, advise_on_idle_nodes
 from votesync_cli.cluster.engines.cluster_id import do_nodes_tell_id, read_cluster_id
-from votesync_cli.cluster.engines.context import running_nodes
+from votesync_cli.cluster.engines.context import last_lines, running_nodes
 from votesync_cli.cluster.engines.node_status import look_at_nodes, observe_nodes, wait_for_client_ports
 from votesync_cli.cluster.engines.tunnels import NoTunnel
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory
@@ -150,9 +150,7 @@ class ProjectRoute:
             return f"{error.message} {error.hint}".strip()
 
     def _read_last_lines(self, node: Service) -> Sequence[str]:
-        with suppress_and_log(VotesyncError):  # a log that cannot be read proves nothing
-            return self._engine.last_lines(self._project, node.name, _WATCHED_LINES)
-        return ()
+        return last_lines(self._engine, self._project, node.name, _WATCHED_LINES)  # a log that cannot be read proves nothing
 
     def send(self, data: bytes, first_time: int) -> Replies:
         """Deliver whole lines, and return their replies."""

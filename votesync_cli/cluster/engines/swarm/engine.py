@@ -29,6 +29,7 @@ from votesync_cli.cluster.engines.base import (
     ServiceState,
     already_exists_error,
 )
+from votesync_cli.cluster.engines.kept_logs import read_log_file
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.engines.swarm import labels, mirror, placement, preflight, recovery
 from votesync_cli.cluster.engines.swarm.create import (
@@ -377,8 +378,7 @@ class SwarmEngine(Engine, RemoteHosts):
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
         """Yield a service's log. If its host cannot be reached, yield the local copy, then raise the error."""
         errors = sync_logs(self.supervisors, project, [name])
-        with suppress_and_log(FileNotFoundError), log_copy_path(local_directory(project), name).open("rb") as stream:
-            yield from log_files.read_chunks(stream, 1 << 20)
+        yield from read_log_file(log_copy_path(local_directory(project), name))
         if errors:
             raise errors[name]
 
