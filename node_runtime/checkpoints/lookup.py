@@ -3,6 +3,9 @@
 A block names its session but not its sequence number. The checkpoint has the session's last number and the range of the file
 that contains that message, so any earlier message is found by counting the session's blocks backwards from there. A range is
 used only if it matches its hash.
+
+A client of the text protocol can write any session's name into its block. Such a block after the message makes the count
+wrong, so that another message is compared, and the client gets `conflict` instead of an acknowledgement.
 """
 
 from __future__ import annotations
