@@ -32,7 +32,8 @@ Reader = Callable[[Mapping[str, str]], object]
 COMMAND_VARIABLES = {
     "VOTESYNC": (
         "the current directory",
-        "[the cluster](../guides/client.md#where-the-log-is) of the library, and of `send` outside a project",
+        "[the cluster](../guides/client.md#where-the-log-is) that `votesync.open()` uses, and `send` outside a project:"
+        " a directory, a compose file, an access file, or addresses",
     ),
     BASE_IMAGE_VARIABLE: (
         f"`{DEFAULT_BASE_IMAGE}`",
@@ -41,27 +42,34 @@ COMMAND_VARIABLES = {
     "VOTESYNC_DEBUG": ("`0`", "1 writes [a debug log](../guides/troubleshooting.md#reporting-a-bug) to stderr"),
     "VOTESYNC_OUTPUT": (
         "`shared_data/output.txt`",
-        "[the file of your own nodes](compose.md#a-file-of-your-own); also in `.env`",
+        "[the file that nodes of your own write](compose.md#a-file-of-your-own). You can also set it in the project's `.env`",
     ),
-    "VOTESYNC_PLAIN": ("`0`", "1 is `--plain`"),
+    "VOTESYNC_PLAIN": ("`0`", "1 has the effect of `--plain`"),
     "VOTESYNC_SWARM_HEARTBEAT": (
         "the swarm's own",
-        "seconds between [the reports of a swarm's hosts](../guides/hosts.md#failures)",
+        "how many seconds pass between two reports of a swarm's host to its managers. Raise it so that"
+        " [short network outages](swarm.md#short-network-outages) restart no nodes",
     ),
     "NO_COLOR": ("", "any value turns colors off, and so does `TERM=dumb`"),
     "FORCE_COLOR": ("`0`", "1 keeps colors in a pipe, unless they are turned off"),
-    "COLUMNS": ("no wrapping", "the width in a pipe or a file. JSON is never wrapped, and neither is `--plain` in a pipe"),
+    "COLUMNS": (
+        "no wrapping",
+        "the width at which output to a pipe or a file is wrapped. JSON is never wrapped, and neither is `--plain` in a pipe",
+    ),
     "TTY_INTERACTIVE": ("", "0 makes `up` and `down` print only their summary, and removes the status line of `tail`"),
     "COMPOSE_PROJECT_NAME, COMPOSE_PROFILES": ("", "as for Compose"),
     "COMPOSE_FILE, COMPOSE_PATH_SEPARATOR, COMPOSE_ENV_FILES, COMPOSE_DISABLE_ENV_FILE": ("", "as for Compose"),
-    "COMPOSE_CONVERT_WINDOWS_PATHS": ("", "for [an engine without drive letters](platforms.md#windows)"),
+    "COMPOSE_CONVERT_WINDOWS_PATHS": (
+        "",
+        r"1 turns `C:\lab` into `/c/lab`, for [a Docker Engine without drive letters](platforms.md#windows)",
+    ),
     "DOCKER_HOST, DOCKER_CONTEXT, DOCKER_CONFIG, DOCKER_BUILDKIT": ("", "as for `docker`"),
     "DOCKER_TLS, DOCKER_TLS_VERIFY, DOCKER_CERT_PATH": ("", "as for `docker`"),
 }
 NODE_VARIABLES = {
     "ID": ("required", "the node's number"),
-    "PEERS": ("required", "the peer addresses of [the first members](limits.md#members)"),
-    "FRESH_PEERS": ("", "the first members of a new cluster, if they differ from `PEERS`"),
+    "PEERS": ("required", "[the nodes that the cluster began with](limits.md#members), each with its address for other nodes"),
+    "FRESH_PEERS": ("", "after a resize: the nodes with which [a new cluster](limits.md#members) begins, instead of `PEERS`"),
     "ADDRESSES": ("", "the members' current addresses, if they differ from those in the log"),
     "LOCAL_ENGINE_DIR": (
         "",
@@ -69,20 +77,30 @@ NODE_VARIABLES = {
         " so that it never reaches another project",
     ),
     "CLUSTER": ("`votesync`", "the cluster's name"),
-    "CLUSTER_ID": ("", "its [identity](../internals/project-states.md#identity)"),
-    "GENERATION": ("`0`", "how often it was [recovered](../guides/recovery.md)"),
+    "CLUSTER_ID": ("", "the cluster's [identity](../internals/project-states.md#identity)"),
+    "GENERATION": ("`0`", "how often the cluster was [recovered](../guides/recovery.md)"),
     "BIND": ("`0.0.0.0`", "the address on which both ports listen"),
     "PORT": ("5000 + `ID`", "the port for clients and monitoring tools"),
     "CLUSTER_PORT": ("6000 + `ID`", "the port for other nodes"),
     "SHARED_DIR": ("`/shared`", "the directory of `output.txt`"),
     "DATA_DIR": ("`/data`", "the directory of the journal"),
     "FILE": ("`shared`", "as `--shared` or `--copies`"),
-    "MARKS_DIR": ("in `SHARED_DIR`", "the directory of [the marker files](file-formats.md#the-shared-file)"),
+    "MARKS_DIR": (
+        "the directory `.votesync` in `SHARED_DIR`",
+        "the directory of [the marker files](file-formats.md#the-shared-file)",
+    ),
     "FAULTS": ("`0`", "as `--faults`"),
-    "SEED": ("random", "the seed of its random choices"),
+    "SEED": ("random", "the seed of the node's random choices"),
     "TLS_CA, TLS_CERT, TLS_KEY": ("no TLS", "the files of the CA's certificate, the node's certificate and its key"),
-    "CLIENT_TOKEN_FILE": ("no token", "the file of the clients' token. Reads require a file `read_token` next to it"),
-    "OPEN_READS": ("`0`", "without a token, serve reads even if `BIND` is no loopback address"),
+    "CLIENT_TOKEN_FILE": (
+        "no token",
+        "the file with the token that clients need to write. The token for readers is in the file `read_token` beside it."
+        " Without `read_token`, nobody can read",
+    ),
+    "OPEN_READS": (
+        "`0`",
+        "a node without a token serves readers only if `BIND` is a loopback address. With 1, it serves them on any address",
+    ),
     "LOG_BYTES": (
         f"`{LOG_BYTES}`",
         "the [maximum size of the vote log](storage.md#sizes-of-logs-and-histories) on the local engine, on a swarm,"
@@ -90,18 +108,18 @@ NODE_VARIABLES = {
     ),
 }
 CLIENT_VARIABLES = {
-    "ID": ("required", "the client's number. It begins at the node with the same number"),
+    "ID": ("required", "the client's number. The client first connects to the node with the same number"),
     "NODES": ("required", "the nodes' addresses for clients"),
-    "CLUSTER": ("any", "it refuses the nodes of a cluster with another name"),
-    "SESSION": ("its `ID`", "its name in the file"),
+    "CLUSTER": ("any", "the cluster's name. The client refuses the nodes of a cluster with another name"),
+    "SESSION": ("its `ID`", "the client's name in the shared file"),
     "TEXT": ("`{seq}`", "the text of each message; `{seq}` becomes its number"),
     "MESSAGES": ("`50`", "as `--messages`"),
     "IN_FLIGHT": ("`1`", "as `--in-flight`"),
     "RATE": ("`0`", "messages a second; 0 is no limit"),
-    "WATCH_RATE": ("", "if `RATE` is not set: messages a second until you run `votesync wait`, which lifts the limit"),
-    "TIMEOUT": ("`0`", "seconds until it gives up; 0 is never"),
-    "ANSWER_TIMEOUT": ("`3`", "seconds until it leaves a node that does not answer"),
-    "CLIENTS": ("`1`", "how many clients begin a batch together"),
+    "WATCH_RATE": ("", "like `RATE`, but `votesync wait` lifts this limit. It is ignored if `RATE` is set"),
+    "TIMEOUT": ("`0`", "seconds until the client gives up; 0 is never"),
+    "ANSWER_TIMEOUT": ("`3`", "seconds that the client waits for a node's answer before it tries the next node"),
+    "CLIENTS": ("`1`", "how many clients wait for each other before they send, including this one"),
     "SHARED_DIR": ("`/shared`", "the client writes its history into the subdirectory `history` of this directory"),
     "LOGS": ("`json`", "as `--logs`"),
     "NODE_PROTOCOL": ("`json`", "as `--node-protocol`"),
@@ -124,8 +142,9 @@ TEMPLATE = """\
 
 Projects with different names are isolated from each other.
 
-`--engine local` runs processes, and `swarm` runs on [several hosts](../guides/hosts.md). `auto` takes the engine on which the
-project runs or last ran. For a new project, it takes Docker if that answers, and otherwise the local engine.
+`--engine` chooses what runs the services: `docker` for containers, `local` for processes, or `swarm` for containers on
+[several hosts](../guides/hosts.md). The default, `auto`, takes the engine on which the project runs or last ran. For a new
+project, it takes Docker if a Docker Engine answers, and otherwise the local engine.
 
 After `tail`, `-f` means `--follow`. To name a compose file there, write `votesync tail --file other.yml`.
 
@@ -137,35 +156,38 @@ After `tail`, `-f` means `--follow`. To name a compose file there, write `votesy
 
 ## Variables of a node
 
-Set a variable that has no option under each node's `environment` in `compose.override.yml`, and run `up`.
-[A node of your own](node-contract.md) gets only some of them.
+A node reads its settings from the environment variables below. Some of them have an option of `up`. To set one that has none,
+add it to each node's `environment` in `compose.override.yml`, and run `up`. A node of your own gets only
+[the variables of its contract](node-contract.md).
 
 ### Tuning
 
-In lower case, these are also keywords of [`Cluster`](../guides/pytest.md). `ELECTION_MAX_MS` has to be more than
+In lower case, these variables are also keywords of [`Cluster`](../guides/pytest.md). `ELECTION_MAX_MS` has to be more than
 `ELECTION_MIN_MS`, and `HEARTBEAT_MS` at most half of `ELECTION_MIN_MS`.
 
-Above 16 members, the defaults of the election and turn timeouts are multiplied by (members - 8) / 8, and that of the heartbeat
-by the same factor, up to 3. With 64 nodes, an election begins after 2.8 to 5.6 s. With shorter timeouts, two cores cannot
-answer all requests for votes before the next ones arrive. If you change one of these settings, none is multiplied.
+A large cluster needs longer timeouts: on a machine with two cores, the nodes could not answer all requests for votes before the
+next election begins. So above 16 members, the defaults of `ELECTION_MIN_MS`, `ELECTION_MAX_MS` and `TURN_TIMEOUT_MS` are
+multiplied by (members - 8) / 8. That of `HEARTBEAT_MS` is multiplied by the same factor, but at most by 3. With 64 nodes, an
+election thus begins after 2.8 to 5.6 s. If you change any of these four variables, none of them is multiplied.
 
-A round is sorted by time, so the writers may have to alternate many times, which is slow. If a round would have more than
-`WRITER_TURNS` turns per writer, the leader makes a separate round for each writer instead. With 0, it always does.
+Each node writes the messages of its own clients, and a round is sorted by time. So the permission to write may have to pass
+back and forth many times, which is slow. If a round would have more than `WRITER_TURNS` turns per writing node, the leader
+makes a separate round for each of these nodes instead. With `WRITER_TURNS=0`, the leader always makes separate rounds.
 
 {tunables}
 
 ### Addresses, files and keys
 
-`up` sets those that a cluster needs. The defaults are those of a node that you start yourself, with
+`up` sets these variables as far as the cluster needs them. The defaults apply to a node that you start yourself, with
 `python -m node_runtime node`.
 
 {node}
 
 ## Variables of a client
 
-These are for the clients of the compose file. They wait for each other before they send, so that their messages compete;
-`CLIENTS` says how many there are. If some are missing, the others begin when no further client has come for six seconds, or
-after a quarter of `TIMEOUT`. On a swarm they do not wait.
+These variables are for the demo clients in the compose file. The clients wait for each other before they send, so that their
+messages compete. `CLIENTS` tells each of them how many to expect. If some never start, the others begin six seconds after the
+last one became ready. A client with a `TIMEOUT` waits at most a quarter of it. On a swarm, the clients do not wait.
 
 {client}
 """

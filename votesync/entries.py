@@ -31,10 +31,11 @@ class Entry(NamedTuple):
     Attributes:
         text: The text of the message.
         session: The name of its writer. It is empty if the line in the file names none, as the assignment's clients may do.
-        time: When the message was sent, by its sender's clock. It is the Unix time 0 if the line names no session.
+        time: When the message was sent, by its sender's clock. If `session` is empty, the time is unknown too, and this
+            is 1970-01-01.
         node: The id of the node through which the message was sent.
-        offset: The position of the message's first byte in the file. It is None only if an acknowledgement was lost, and
-            the nodes had deleted that round from their journals before the message was sent again.
+        offset: The position of the message's first byte in the file. It is None only in the result of an append whose
+            acknowledgement was lost, if `--keep recent` had deleted the message's round before the library asked again.
         round: The round that holds the message. It is set only in the result of an append.
         seq: The number of the message in its session. It is set only in the result of an append.
     """

@@ -94,14 +94,14 @@ def open(
             continues as `<name>.<number>`.
         timeout: How many seconds a call may take, unless the call has a timeout of its own.
         history: Whether to record what is sent, so that `votesync verify` can check it. The history is kept next to the
-            shared file, if that file is on this machine. In a container, give the directory at which `shared_data/history`
-            is mounted.
+            shared file, if that file is on this machine. Instead of True, you can give a directory for it. In a container,
+            give the one at which `shared_data/history` is mounted.
 
     Returns:
         A log that connects when it is first used. A `with` block closes it.
 
     Raises:
-        NoClusterError: There is no cluster at that place.
+        NoClusterError: `where` leads to no cluster.
         AccessError: The access file is unreadable or invalid.
         ValueError: The session name is invalid.
     """
@@ -121,7 +121,7 @@ def open_async(
         A log that connects when it is first used. This function itself is not awaited.
 
     Raises:
-        NoClusterError: There is no cluster at that place.
+        NoClusterError: `where` leads to no cluster.
         AccessError: The access file is unreadable or invalid.
         ValueError: The session name is invalid.
     """
@@ -399,7 +399,7 @@ class AsyncLog:
             error: The error that was raised for the message. For `NotWritten`, the answer is False, and no node is asked.
 
         Returns:
-            Whether the message is in the file by now. False may still become True later.
+            Whether the message is in the file by now. If not, it may still be written later.
 
         Raises:
             Timeout: No node has answered within the timeout of the log.
@@ -425,7 +425,7 @@ class AsyncLog:
             after: An entry that was read before, or its offset. Only later entries are returned.
 
         Returns:
-            An iterator over the entries. The first three errors below are raised while iterating.
+            An iterator over the entries. `LogReplaced`, `Timeout` and `ReadUnavailable` are raised while iterating.
 
         Raises:
             LogReplaced: The log no longer has what was read before, as after a restore or `up --fresh`.
@@ -471,9 +471,10 @@ class AsyncLog:
         driver.posts.finish()
 
     async def close(self) -> None:
-        """End the session, and the readers that follow the log. A later message opens the log again.
+        """End the session, and the readers that follow the log. If you append again later, the log reopens by itself.
 
-        Pending posts get up to ten seconds. If some are still not acknowledged then, a line on stderr says how many.
+        It waits up to ten seconds for the messages of `post`. If some are still not acknowledged then, a line on stderr says
+        how many.
         """
         while self._followers:
             self._followers.pop().stop()
@@ -637,7 +638,7 @@ class Log:
             error: The error that was raised for the message. For `NotWritten`, the answer is False, and no node is asked.
 
         Returns:
-            Whether the message is in the file by now. False may still become True later.
+            Whether the message is in the file by now. If not, it may still be written later.
 
         Raises:
             Timeout: No node has answered within the timeout of the log.
@@ -659,7 +660,7 @@ class Log:
             after: An entry that was read before, or its offset. Only later entries are returned.
 
         Returns:
-            An iterator over the entries. The first three errors below are raised while iterating.
+            An iterator over the entries. `LogReplaced`, `Timeout` and `ReadUnavailable` are raised while iterating.
 
         Raises:
             LogReplaced: The log no longer has what was read before, as after a restore or `up --fresh`.
@@ -694,9 +695,10 @@ class Log:
         driver.posts.finish()
 
     def close(self) -> None:
-        """End the session, and the readers that follow the log. A later message opens the log again.
+        """End the session, and the readers that follow the log. If you append again later, the log reopens by itself.
 
-        Pending posts get up to ten seconds. If some are still not acknowledged then, a line on stderr says how many.
+        It waits up to ten seconds for the messages of `post`. If some are still not acknowledged then, a line on stderr says
+        how many.
         """
         self._followers.clear()
         driver = self._drivers.get()

@@ -136,9 +136,10 @@ class _RecordQueue(BlockingDriver):
 
 
 class LogHandler(ClusterHandler):
-    """Writes log records to the shared file, those of each process in their order.
+    """Writes log records to the shared file. The records of one process keep their order.
 
-    It does not block the program, except where a background thread is unsafe: in uWSGI's master and in subinterpreters.
+    A background thread sends the records, so logging does not wait for the cluster. It does wait in uWSGI's master process and
+    in subinterpreters, where such a thread is unsafe.
     Each record becomes one line: line ends and other control characters are escaped, as in a string literal of Python.
 
     Args:

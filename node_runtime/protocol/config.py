@@ -83,23 +83,23 @@ class Tunables:
         "turns", help="Who writes a round: each node its own messages (turns), or one node all of them (winner)"
     )
     keep: Literal["all", "recent"] = _tunable(
-        "all", help="Keep whole journals (all), or delete what is older than a checkpoint (recent, needs --copies)"
+        "all", help="Which rounds the journals keep: all, or only those after a checkpoint (recent, which needs --copies)"
     )
     logs: Literal["json", "text"] = _tunable(
-        "json", help="What services print: the vote log (json), or sentences, with the vote log kept in a file (text)"
+        "json", help="What services print: the vote log (json) or sentences (text). With text, the vote log goes to a file"
     )
     round_window_ms: float = _tunable(10.0, 0, 60_000, help="How long a round waits for messages")
     election_min_ms: float = _tunable(400.0, 10, 600_000, help="Shortest election timeout")
     election_max_ms: float = _tunable(800.0, 20, 600_000, help="Longest election timeout")
     heartbeat_ms: float = _tunable(80.0, 1, 100_000, help="Interval between the leader's heartbeats")
-    turn_timeout_ms: float = _tunable(250.0, 1, 100_000)  # how long the leader waits for a writer before it writes itself
+    turn_timeout_ms: float = _tunable(250.0, 1, 100_000)  # how long a turn may stall before the leader writes it
     ack_timeout_ms: float = _tunable(5000.0, 10, 3_600_000)  # how long a message may wait before its client gets an error
-    rounds_in_flight: int = _tunable(4, 1, 64)  # how many rounds the leader may have under way at once
+    rounds_in_flight: int = _tunable(4, 1, 64)  # how many rounds may be proposed and not yet decided
     round_messages: int = _tunable(4096, 1, 65_536)  # the maximum number of messages in a round
     writer_turns: int = _tunable(2, 0, 65_536)  # the most turns per writer before a round is split
-    queue_messages: int = _tunable(8192, 16, 1_000_000)  # with this many waiting, the node stops reading from clients
+    queue_messages: int = _tunable(8192, 16, 1_000_000)  # the node stops reading from clients while this many messages wait
     segment_bytes: int = _tunable(16 * 1024 * 1024, 65_536, 1 << 30)  # the size of a journal file
-    checkpoint_bytes: int = _tunable(16 * 1024 * 1024, 1024, 64 * 1024 * 1024)  # growth of the file between checkpoints
+    checkpoint_bytes: int = _tunable(16 * 1024 * 1024, 1024, 64 * 1024 * 1024)  # the file's growth between checkpoints
     demo_rounds: bool = _tunable(False)  # the leader waits up to 200 ms so that the demo clients share a round
 
 

@@ -45,12 +45,13 @@ class FaultKind(NamedTuple):
     is_instant: bool = False
 
 
-def _declare_message_fault(name: str, verb: str, example: str) -> FaultKind:
+def _declare_message_fault(name: str, verb: str, example: str, with_transport: str) -> FaultKind:
     """Return a kind of fault that hits a share of the messages."""
     return FaultKind(
         name,
         f"{verb} a share of the messages. Default: 10% on every link.\n\n"
-        "For nodes of your own, add the word transport to leave the lines within a TCP connection intact, as real networks do.",
+        "Between nodes of your own, this also hits single lines within a TCP connection, which a real network never does.\n"
+        f"Add the word transport to {with_transport}.",
         (example,),
         Amount("%", 0, 100, "a percentage between 0 and 100, such as 10%", chaos_choices=(2, 10, 30, 60), default=10.0),
         hits_messages=True,
@@ -89,9 +90,9 @@ _DECLARATIONS = (
         ("1 5Mbit", "1:3 200kbit --for 30s"),
         Amount("Mbit/s", 0.01, 10_000, "a rate such as 5Mbit, between 10kbit and 10Gbit", chaos_choices=(0.1, 0.5, 2, 10)),
     ),
-    _declare_message_fault("drop", "Drop", "1 10%"),
-    _declare_message_fault("dup", "Duplicate", "10%"),
-    _declare_message_fault("reorder", "Reorder", "0,1 30%"),
+    _declare_message_fault("drop", "Drop", "1 10%", "reset connections instead"),
+    _declare_message_fault("dup", "Duplicate", "10%", "leave TCP connections alone"),
+    _declare_message_fault("reorder", "Reorder", "0,1 30%", "let one connection overtake another instead"),
     FaultKind(
         "skew",
         "Shift the clocks of nodes.",
@@ -114,13 +115,13 @@ _DECLARATIONS = (
     ),
     FaultKind(
         "eio",
-        "Make fsync of the shared file fail (EIO). The nodes keep running and rewrite what may be lost.",
+        "Make fsync of the shared file fail (EIO). The nodes keep running, and rewrite the bytes that the fsync may have lost.",
         ("1", "leader --for 1s"),
         place="when {} syncs the shared file",
     ),
     FaultKind(
         "move",
-        "Disconnect clients, so that they move to other nodes. They return when the fault ends.",
+        "Disconnect the clients of these nodes, so that they move to other nodes. The clients return when the fault ends.",
         ("1", "1 --for 5s"),
         place="the clients of {}",
     ),
@@ -134,8 +135,9 @@ _DECLARATIONS = (
     ),
     FaultKind(
         "timeout",
-        "Make an election timer expire now, even if it is held. A leader steps down.\n\n"
-        "Any other node asks for pre-votes. It gets none from the nodes that still hear their leader.",
+        "Make a node's election timer expire now, even if `fault hold` has stopped it.\n\n"
+        "If the node is the leader, it steps down. Otherwise it asks for pre-votes, which a node refuses while it still hears "
+        "its leader.",
         ("1", "leader"),
         place="of {}",
         controls_timer=True,

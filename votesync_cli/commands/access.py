@@ -35,10 +35,11 @@ HereOption = Annotated[
 
 
 def access(global_options: GlobalOptions, host: HostOption = None, here: HereOption = False) -> CommandResult:
-    """Print what a client on any machine needs: addresses, certificate and tokens. Anyone who has it can write and read.
+    """Print what a client on any machine needs: addresses, certificate and tokens. Anyone who has these can write and read.
 
-    Keep it secret. `votesync send --access FILE`, `votesync file --access FILE` and `votesync.open(FILE)` use it. For
-    write-only access, set the field "read_token" to null. For read-only access, set "token" to null.
+    Save the output in a file, and keep that file secret. Give it to `votesync send --access FILE`,
+    `votesync file --access FILE` or `votesync.open(FILE)`. For write-only access, set its field "read_token" to null. For
+    read-only access, set "token" to null.
 
     Examples:
       votesync access > team.votesync

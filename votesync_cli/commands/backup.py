@@ -32,7 +32,10 @@ from votesync_cli.system import treat_termination_as_interrupt
 _MAX_NAMES = 12
 
 TargetArgument = Annotated[
-    str, typer.Argument(metavar="[FILE]", help="The new archive, or a directory for PROJECT-TIME.tar.gz.", show_default=False)
+    str,
+    typer.Argument(
+        metavar="[FILE]", help="The new archive, or a directory in which to create PROJECT-TIME.tar.gz.", show_default=False
+    ),
 ]
 ArchiveArgument = Annotated[Path, typer.Argument(metavar="FILE", help="An archive from `votesync backup`.", readable=False)]
 DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Only check the archive, and show what it has.")]

@@ -1,4 +1,4 @@
-"""`votesync bench`: how many messages per second the running cluster acknowledges, and how fast.
+"""`votesync bench`: how many messages per second the running cluster acknowledges, and how long each one takes.
 
 One process next to a node (`docker exec`, or on loopback) sends the load to all nodes. The live table shows how fast the
 shared file grows. For nodes in an image of the user's, that process runs on this machine.
@@ -46,9 +46,10 @@ def bench(
     for_: ForOption = 10.0,
     history: HistoryOption = True,
 ) -> CommandResult:
-    """Measure how many messages per second the running cluster acknowledges, and how fast.
+    """Measure how many messages per second the running cluster acknowledges, and how long each one takes.
 
-    The messages stay in output.txt, in sessions named bench-*. The exit code is 1 if the outcome of any is unknown.
+    The messages stay in output.txt, in sessions named bench-*. The exit code is 1 if it is unknown whether some message
+    was written.
 
     Examples:
       votesync bench --clients 10 --for 5s

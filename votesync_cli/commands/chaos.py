@@ -33,7 +33,8 @@ KindsOption = Annotated[
         "--kinds",
         metavar="A,B,…",
         help=f"Inject only these faults: {', '.join(CHAOS_KINDS)}. The kind client kills and restarts a client. "
-        f"The kind {SLOW_KIND}, which cannot be combined, slows down your own nodes' writes: see docs/guides/chaos.md.",
+        f"The kind {SLOW_KIND}, which cannot be combined with others, slows down the writes of your own nodes: "
+        "see docs/guides/chaos.md.",
         autocompletion=completions.from_choices(*CHAOS_KINDS, SLOW_KIND),
     ),
 ]
@@ -63,7 +64,8 @@ def chaos(
 ) -> ChaosResult | CommandResult:
     """Inject random faults into a cluster under load, heal them, then verify the file.
 
-    Starts a generated cluster if none runs. The exit code is 0 for PASS, 1 for FAIL and 3 for INCONCLUSIVE.
+    If the project is not running, it tries to start it first. In a directory without a project, it creates one, as `up` does.
+    The exit code is 0 for PASS, 1 for FAIL and 3 for INCONCLUSIVE.
 
     Examples:
       votesync chaos --for 30s --seed 7    the same faults every time

@@ -41,7 +41,7 @@ def explain(
     votes: VotesOption = None,
     history: HistoryOption = None,
 ) -> Explanation:
-    """Explain how a message got into the file: when it was sent, proposed, voted on and written, and its longest wait.
+    """Explain how a message got into the file: when it was sent, proposed, voted on and written, and where it waited longest.
 
     Examples:
       votesync explain 40     the message in line 40 of output.txt

@@ -28,7 +28,7 @@ fault = CommandApp(
     help="""Inject faults into links, clocks, disks and election timers, list them, heal them.
 
     LINK is a node (all of its links), 1:3 (from node 1 to node 3), '1<->3' (both ways) or all. A node is an id, a service,
-    or a role such as leader or minority.
+    or a role such as leader or minority (as many followers as may fail).
     """,
 )
 

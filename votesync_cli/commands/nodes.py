@@ -56,7 +56,7 @@ def pause(global_options: GlobalOptions, nodes: NodesArgument) -> Iterator[Said]
     """Suspend nodes without stopping them, like a long garbage collection or a sleeping laptop would.
 
     Examples:
-      votesync pause writer    its turn passes to the next node after 250 ms
+      votesync pause writer    after 250 ms, the leader writes in its place
     """
     return _apply(global_options, "pause", nodes)
 

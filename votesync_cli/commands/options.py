@@ -93,13 +93,12 @@ def check_known(what: str, names: Iterable[str], choices: Collection[str]) -> No
 NodesArgument = Annotated[
     list[str], typer.Argument(metavar="NODE...", help=_NODE_HELP, autocompletion=completions.nodes, show_default=False)
 ]
-TimeoutOption = Annotated[float, typer.Option("--timeout", metavar="SECONDS", help="How long to wait.", parser=parse_timeout)]
 RunOption = Annotated[
     Path | None,
     typer.Option(
         "--run",
         metavar="RUN",
-        help="Recorded run: latest, its name or a prefix of it, a directory, or an archive.",
+        help="Read a recorded run: the word latest, a run's name or a prefix of it, a directory, or an archive.",
         autocompletion=completions.runs,
     ),
 ]
@@ -115,11 +114,17 @@ HistoryOption = Annotated[
 ]
 
 
+def timeout_option(help: str) -> Any:
+    """Return the option `--timeout`. Its help says what the command waits for."""
+    return typer.Option("--timeout", metavar="SECONDS", help=help, parser=parse_timeout)
+
+
 def starting_option(*names: str, **settings: Any) -> Any:
     """Return an option for the section of `--help` about how a cluster is started. Its help has to name its default."""
     return typer.Option(*names, rich_help_panel="Starting", show_default=False, **settings)
 
 
+AnswerTimeoutOption = Annotated[float, timeout_option("How long to wait for the nodes to answer.")]
 ForceOption = Annotated[
     bool, starting_option("--force", help="Overwrite a compose file that was edited, or not written by votesync.")
 ]

@@ -58,7 +58,7 @@ YesOption = Annotated[bool, typer.Option("--yes", help="Prepare the new cluster;
 
 
 def recover(global_options: GlobalOptions, yes: YesOption = False) -> CommandResult:
-    """Continue the file with a new cluster when a majority of the journals is lost, or older than the file.
+    """Continue the file with a new cluster after most nodes have lost their journals, or have journals older than the file.
 
     Shows what survived and what may be lost. With --yes, it removes the old services and prepares the same number of new
     nodes, which `votesync up` starts. No journal or file is deleted. See docs/guides/recovery.md.

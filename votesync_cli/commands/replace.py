@@ -18,7 +18,7 @@ from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.state import Intent
 from votesync_cli.cluster.project.typed_names import join_display_names
-from votesync_cli.commands.options import TimeoutOption
+from votesync_cli.commands.options import timeout_option
 from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
@@ -28,13 +28,15 @@ from votesync_cli.progress import print_progress
 from votesync_cli.result import Said
 
 NodeArgument = Annotated[list[str], typer.Argument(metavar="NODE", help="An id or a service name.", show_default=False)]
+TimeoutOption = Annotated[float, timeout_option("How long to wait for the new node to join.")]
 
 
 def replace(global_options: GlobalOptions, node: NodeArgument, timeout: TimeoutOption = 60.0) -> Said:
     """Replace a node whose journal is lost: the cluster removes it, and a new one joins with an empty journal.
 
-    Clients keep writing meanwhile. What is left of the old journal is moved aside on its disk; on a swarm, only the
-    node's copy of the file is kept. A healthy node is replaced only while all others are healthy too.
+    Clients keep writing meanwhile. What is left of the old journal is moved aside on its disk. On a swarm, it is erased
+    instead, after the node's copy of the file has been saved on this machine. A healthy node is replaced only while all others
+    are healthy too.
 
     Examples:
       votesync replace 2

@@ -22,7 +22,7 @@ from node_runtime.protocol.layout import STATE_DIR_NAME
 from node_runtime.protocol.messages import MAX_TIME
 from votesync_cli.cluster.engines.context import compose_file_path, open_project, read_project, warn_of_project_above
 from votesync_cli.commands import completions
-from votesync_cli.commands.options import TimeoutOption
+from votesync_cli.commands.options import timeout_option
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
@@ -41,7 +41,7 @@ NodeOption = Annotated[
     typer.Option(
         "--node",
         metavar="NODE",
-        help="Node to send through, or its role; default: the first.",
+        help="Node to send through: an id, a service name or a role; default: the first node.",
         autocompletion=completions.nodes,
     ),
 ]
@@ -70,6 +70,7 @@ EncodingOption = Annotated[
     typer.Option("--encoding", metavar="NAME", help="Encoding of standard input; default: UTF-8, or what its BOM says."),
 ]
 FailoverOption = Annotated[bool, typer.Option("--failover/--no-failover", help="Try other nodes if one does not answer.")]
+TimeoutOption = Annotated[float, timeout_option("How long to wait for an acknowledgement.")]
 
 
 def send(
@@ -86,7 +87,11 @@ def send(
 ) -> Iterator[CommandResult]:
     """Append lines to the shared file and wait until they are written. The exit code is 1 if any line is not acknowledged.
 
-    Where there is no project, $VOTESYNC names the cluster. After Ctrl-C, SIGTERM or SIGHUP, the lines that were read are sent.
+    Where there is no project, $VOTESYNC names the cluster. After Ctrl-C, SIGTERM or SIGHUP, it stops reading its input, but
+    still sends the lines that it has already read.
+
+    With --session, --number and --time, you can repeat a command safely: lines that are already in the file are not written
+    again.
 
     Examples:
       votesync send "a line" "another"

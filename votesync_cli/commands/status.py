@@ -10,7 +10,7 @@ from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.engines.base import NodeStatus, name_nodes
 from votesync_cli.cluster.project.kept_files import describe_kept_files
 from votesync_cli.cluster.project.state import ORDINARY_STATES, Intent, ProjectState
-from votesync_cli.commands.options import TimeoutOption
+from votesync_cli.commands.options import AnswerTimeoutOption
 from votesync_cli.evidence.cluster_advice import advise_on_cluster, describe_ability_to_write
 from votesync_cli.evidence.lag import count_lag
 from votesync_cli.evidence.votelog.text import describe_damaged_part, describe_role, format_nodes
@@ -25,7 +25,7 @@ _NUMBERS = ("term", "leader", "decided", "written", "lag", "queue")
 _UNITS = "DECIDED and LAG count rounds, WRITTEN counts bytes, and QUEUE counts messages."
 
 
-def status(global_options: GlobalOptions, timeout: TimeoutOption = STATUS_TIMEOUT) -> CommandResult:
+def status(global_options: GlobalOptions, timeout: AnswerTimeoutOption = STATUS_TIMEOUT) -> CommandResult:
     """Show whether the cluster can write. The exit code is 1 unless a majority of nodes is healthy.
 
     A node is healthy if a message sent to it would be written.

@@ -43,7 +43,7 @@ EventOption = Annotated[
     typer.Option(
         "--event",
         metavar="EVENT",
-        help="Only events of this kind: round (or vote, permission), leader, timeout, …; repeatable.",
+        help="Only events of this kind, such as round, leader or timeout; repeatable. Other names for round: vote, permission.",
         autocompletion=completions.from_choices(*EVENT_NAMES),
     ),
 ]
@@ -73,7 +73,7 @@ def tail(
     shown; --json always prints all of them. Ctrl-C stops the view, not the cluster.
 
     If your own nodes log no votes, it shows the lines that they print. On a terminal, it also shows each round that they write
-    to the file. With --event round, it shows only these rounds.
+    to the file. With --event round, it shows only the rounds of the file.
 
     Examples:
       votesync tail                     the last 20 rounds, then new ones

@@ -42,7 +42,7 @@ RoundsOption = Annotated[
 LastOption = Annotated[int | None, typer.Option("-n", "--last", metavar="N", min=1, help="Only the last N rounds.")]
 ClientsOption = Annotated[bool, typer.Option("--clients", help="Add a lane for each client.")]
 VerdictOption = Annotated[
-    Path | None, typer.Option("--verdict", metavar="FILE", help="Mark the violations that `verify --json` printed.")
+    Path | None, typer.Option("--verdict", metavar="FILE", help="Mark the violations in FILE, the output of `verify --json`.")
 ]
 SvgOption = Annotated[Path | None, typer.Option("--svg", metavar="FILE", help="Write an SVG file.")]
 HtmlOption = Annotated[Path | None, typer.Option("--html", metavar="FILE", help="Write an HTML page to zoom and filter.")]

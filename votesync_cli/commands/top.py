@@ -14,7 +14,7 @@ from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import last_lines, open_project
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.commands.options import TimeoutOption
+from votesync_cli.commands.options import AnswerTimeoutOption
 from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.reading.stall import describe_stall
 from votesync_cli.evidence.runs.extent import files_in
@@ -67,11 +67,14 @@ def top(global_options: GlobalOptions, once: OnceOption = False, interval: Inter
             print_changes(controls.follow(RoundMeter(), Sampler()), global_options)
 
 
-def who(global_options: GlobalOptions, timeout: TimeoutOption = 2.0) -> CommandResult:
+def who(global_options: GlobalOptions, timeout: AnswerTimeoutOption = 2.0) -> CommandResult:
     """Show which node may write now and which ones are waiting for their turn. The exit code is 1 if there is no leader.
 
-    A turn takes about a millisecond, so this often shows the node that wrote last. Of nodes of your own, it shows which one has
-    printed ENTER and not yet LEAVE. If the cluster hangs, it lists the unanswered messages and the nodes that have ended.
+    A turn takes about a millisecond, so this often shows the node that wrote last. If the cluster hangs, it lists the
+    unanswered messages and the nodes that have ended.
+
+    A node of your own can print ENTER before it writes and LEAVE afterwards: see `votesync verify --help`. `who` then shows
+    which node has printed ENTER and not yet LEAVE.
 
     Examples:
       votesync who

@@ -37,7 +37,7 @@ def up(
         starting_option(
             "--timeout",
             metavar="SECONDS",
-            help="How long to wait; default: until 60 s pass without progress.",
+            help="How long to wait for the cluster to be ready; default: until 60 s pass without progress.",
             parser=parse_timeout,
         ),
     ] = None,

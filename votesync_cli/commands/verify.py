@@ -74,14 +74,15 @@ def verify(
       votesync verify --strict        for CI: missing evidence is not a pass
 
     The exit code is 1 for a violation, and 3 if the project's file is empty or missing. It is 4 if the file cannot be read, or
-    if there is neither a file nor a project. Otherwise it is 0, even if the nodes hang or earlier nodes wrote the file.
-    So for nodes of your own, read the outcome too: `verify` says whether the nodes kept running, wrote every message, wrote one
-    at a time, kept the order, and used the right format. With --json, these are the fields `answers` and `outcome`.
+    if there is neither a file nor a project. Otherwise it is 0, even if the nodes hang, or if the file's lines are left from
+    an earlier start. So for nodes of your own, also read what `verify` prints: whether the nodes kept running, wrote every
+    message, wrote one at a time, kept the order, and used the right format. With --json, see the fields `answers` and
+    `outcome`.
 
-    Some rules need evidence from your programs (docs/guides/assignment.md). For one-writer, each node prints and flushes
-    `ENTER <Unix time>` before it writes, and `LEAVE <Unix time>` afterwards, both with microseconds. For no-loss, no-duplicate,
-    no-invention and real-time, each client writes a history, as examples/assignment/client.py does. For majority, the nodes
-    print a vote log (docs/reference/vote-log.md).
+    Some rules need evidence from your programs (docs/guides/assignment.md). For the rule one-writer, each node has to print
+    and flush `ENTER <Unix time>` before it writes, and `LEAVE <Unix time>` afterwards, both with microseconds. For no-loss,
+    no-duplicate, no-invention and real-time, each client has to write a history, as examples/assignment/client.py does. For
+    majority, the nodes have to print a vote log (docs/reference/vote-log.md).
     """
     if run is not None and target is not None:
         raise UsageError("FILE and --run cannot be combined.", "A run has its own output.txt: omit FILE.")

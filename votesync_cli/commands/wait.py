@@ -20,7 +20,7 @@ from votesync_cli.cluster.engines.idle_clients import describe_untested_nodes
 from votesync_cli.cluster.engines.node_status import not_working_reason
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL, poll_for, query_in_parallel, wait_until
 from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, ComposeProject, Service, describe_other_services
-from votesync_cli.commands.options import parse_timeout
+from votesync_cli.commands.options import parse_timeout, timeout_option
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut
 from votesync_cli.evidence.reading.earlier_starts import describe_failed_start
@@ -36,10 +36,7 @@ from votesync_cli.views.steps import show_steps
 REQUEST_TIMEOUT = 30.0  # seconds for starting a Python process next to a client
 _SIGNAL_OUTCOMES = {137: "was killed", 143: "was stopped"}  # by exit code
 
-TimeoutOption = Annotated[
-    float | None,
-    typer.Option("--timeout", metavar="SECONDS", help="How long to wait; default: forever.", parser=parse_timeout),
-]
+TimeoutOption = Annotated[float | None, timeout_option("How long to wait for the clients; default: forever.")]
 IdleOption = Annotated[
     float | None,
     typer.Option("--idle", metavar="SECONDS", help="Also end once the file has not grown for this long.", parser=parse_timeout),
@@ -50,7 +47,8 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None, idle: Idl
     """Wait until all clients have finished. The exit code is 1 if any of them failed.
 
     Clients send one message a second by default, so that you can watch them. `wait` lets them send the rest at full speed,
-    unless you chose a rate with `up --rate`. It names the nodes and clients that fail, and messages without an answer.
+    unless you chose a rate with `up --rate`. It reports each node or client that fails, and each message that gets no
+    answer.
 
     Examples:
       votesync wait --timeout 60 && votesync verify

@@ -177,7 +177,7 @@ class Cluster:
         """Start the cluster, or the parts of it that are down, and wait until it is ready. The `with` block calls this method.
 
         Returns:
-            The summary of `votesync up`. Its `facts` include `leader`, `nodes` and `output`.
+            The summary of `votesync up`. Its attribute `facts` is a mapping with keys such as `leader`, `nodes` and `output`.
 
         Raises:
             UsageError: A setting has an invalid value.
@@ -208,7 +208,7 @@ class Cluster:
         return summary
 
     def close(self, *, keep: bool | None = None) -> None:
-        """Stop all loads, and remove the cluster. The end of the `with` block calls this method.
+        """Stop the clients of `load`, and remove the cluster. The end of the `with` block calls this method.
 
         Args:
             keep: Whether to record the run for `votesync runs`. If it is False, a temporary directory is removed too. By
@@ -263,7 +263,9 @@ class Cluster:
         text: str = "{seq}",
         timeout: float = 60.0,
     ) -> Load:
-        """Prepare clients that send during a `with` block. Each starts at a different node, and fails over to the others.
+        """Prepare clients that send in the background while a `with cluster.load():` block runs.
+
+        Each client first connects to a different node, and tries the others if that node does not answer.
 
         Args:
             clients: The number of clients.

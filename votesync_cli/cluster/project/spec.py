@@ -85,15 +85,15 @@ class ClusterSpec(Tunables):
 
     cluster: str
     nodes: int = _option(5, "--nodes -N N", "Number of nodes, 1 to 64")
-    clients: int | None = _option(None, "--clients N", "Number of clients; default: one per node")
-    messages: int = _option(50, "--messages N", "Messages per client", client_variable="MESSAGES")
+    clients: int | None = _option(None, "--clients N", "Number of demo clients; default: one per node")
+    messages: int = _option(50, "--messages N", "Messages per demo client", client_variable="MESSAGES")
     rate: float | None = _option(
         None,
         "--rate R",
-        "Messages per second and client, or 0 for no limit. The default limit ends when you run `votesync wait`, "
-        "and does not apply if you give --messages or --in-flight; default: 1",
+        "Messages per second of each demo client, or 0 for no limit. Without --rate, the limit lasts only until you run "
+        "`votesync wait`, and there is none if you give --messages or --in-flight; default: 1",
     )
-    in_flight: int = _option(1, "--in-flight N", "Unacknowledged messages per client", client_variable="IN_FLIGHT")
+    in_flight: int = _option(1, "--in-flight N", "Unacknowledged messages per demo client", client_variable="IN_FLIGHT")
     base_image: str = _option(
         DEFAULT_BASE_IMAGE, "--base-image IMAGE", "Any image with Python 3.11 or newer (or VOTESYNC_BASE_IMAGE)"
     )
@@ -108,12 +108,14 @@ class ClusterSpec(Tunables):
         False, "--insecure/--no-insecure", "Let other machines connect without TLS or a token, so that anybody there can write"
     )
     faults: bool | None = _option(
-        None, "--faults/--no-faults", "Allow faults in links and clocks; default: on, unless --insecure"
+        None, "--faults/--no-faults", "Let `votesync fault` disturb links, clocks and disks; default: on, unless --insecure"
     )
     copies: bool = _option(
         False, "--copies/--shared", "Give each node a copy of the file, or let all share one; default: --shared"
     )
-    node: str | None = _option(None, "--node COMMAND", 'A node of your own: "python my_node.py"; default: votesync\'s')
+    node: str | None = _option(
+        None, "--node COMMAND", 'Command that starts a node of your own: "python my_node.py"; default: the built-in node'
+    )
     node_image: str | None = _option(None, "--node-image IMAGE", "An image that runs a node of your own (Docker)")
     node_protocol: Literal["json", "text"] = _option(
         "json",

@@ -38,7 +38,9 @@ ProgramsArgument = Annotated[
     ),
 ]
 NodesOption = Annotated[int, typer.Option("--nodes", metavar="N", help="Number of nodes of each cluster.")]
-MessagesOption = Annotated[int, typer.Option("--messages", metavar="N", help="Messages per client for measuring the costs.")]
+MessagesOption = Annotated[
+    int, typer.Option("--messages", metavar="N", help="Messages per client while traffic and waiting times are measured.")
+]
 ScenarioOption = Annotated[
     list[str] | None,
     typer.Option(
@@ -62,7 +64,7 @@ def compare(
     """Compare your own nodes with votesync's: their network traffic, how long clients wait, and which faults they survive.
 
     Every node gets the same load, and plays the same scenarios of `votesync grade`, on clusters of local processes
-    (containers on Windows, or with --engine docker). With five programs, it takes about four minutes.
+    (containers on Windows, or with --engine docker). Comparing five node programs takes about four minutes.
 
     Examples:
       votesync compare examples/nodes/*.py

@@ -55,7 +55,12 @@ ScenarioOption = Annotated[
     str | None,
     typer.Option(metavar="NAME", help="Play only this scenario.", autocompletion=completions.from_choices(*SCENARIOS)),
 ]
-SeedOption = Annotated[int | None, typer.Option(metavar="N", min=1, help="Play only this variant of each scenario.")]
+SeedOption = Annotated[
+    int | None,
+    typer.Option(
+        metavar="N", min=1, help="Play only this variant of each scenario, which decides, for example, which node fails."
+    ),
+]
 NodesOption = Annotated[
     int, typer.Option("--nodes", "-N", metavar="N", help=f"Number of nodes, {MIN_NODES} to {MAX_CUSTOM_NODES}.")
 ]
@@ -92,6 +97,8 @@ def grade(
     Each run is a new cluster of local processes (containers on Windows, or with --engine docker). For each broken promise,
     the simplest run that breaks it is recorded: see `votesync runs`. The exit code is 1 if a promise or the contract is broken.
     After Ctrl-C or SIGTERM, the finished runs are reported.
+
+    The contract says how a node is started and how it answers clients: see docs/reference/node-contract.md.
 
     Examples:
       votesync grade python my_node.py --only calm    the easiest scenarios
