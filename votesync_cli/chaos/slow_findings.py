@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from votesync_cli.chaos.accesses import QUOTED_BYTES, AccessHistory, Done, LostUpdate
+from votesync_cli.chaos.accesses import QUOTED_BYTES, AccessHistory, Done, Update
 from votesync_cli.chaos.results import FaultRecord
 from votesync_cli.chaos.slow_machine import TwoWriters
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.escapes import escape_codes
-from votesync_cli.verify.findings import printable_text
+from votesync_cli.result import plural
+from votesync_cli.verify.findings import join_names, printable_text
 
 _AFTERMATH_S = 1.0  # after a delay, in which the nodes catch up
 _LONG_DELAY_S = 1.0
@@ -29,17 +30,17 @@ class _Step(NamedTuple):
     is_printed: bool = False
 
 
-def list_involved_nodes(finding: TwoWriters | LostUpdate) -> tuple[str, str]:
+def list_involved_nodes(finding: TwoWriters | Update) -> tuple[str, str]:
     """Return the two nodes of a finding."""
-    if isinstance(finding, LostUpdate):
-        return finding.write.node, finding.missed.node
+    if isinstance(finding, Update):
+        return finding.write.node, (finding.replaced or finding.write).node
     return finding.first.node, finding.second.node
 
 
-def describe_finding(finding: TwoWriters | LostUpdate, names: Mapping[str, str], delays: Sequence[FaultRecord]) -> str:
+def describe_finding(finding: TwoWriters | Update, names: Mapping[str, str], delays: Sequence[FaultRecord]) -> str:
     """Return a clause with the two nodes, by these display `names`, and with the one of the `delays` that has led to it."""
     first, second = (names.get(node, node) for node in list_involved_nodes(finding))
-    if isinstance(finding, LostUpdate):
+    if isinstance(finding, Update):
         steps = f"{first} read the file, then {second} wrote it, and {first} overwrote that without reading it again"
         return f"an update seems lost: {steps}"
     seconds = max(_SHORTEST_DELAY_S, finding.second.at - finding.first.at)
@@ -55,28 +56,27 @@ def describe_finding(finding: TwoWriters | LostUpdate, names: Mapping[str, str],
 
 
 def list_last_steps(
-    finding: TwoWriters | LostUpdate, history: AccessHistory, printed: Mapping[str, Iterable[LogLine]], names: Mapping[str, str]
+    finding: TwoWriters | Update, history: AccessHistory, printed: Mapping[str, Iterable[LogLine]], names: Mapping[str, str]
 ) -> list[tuple[str, str]]:
     """Return the time and the node of each last read, write and printed line of a finding's nodes, and what it was."""
-    if isinstance(finding, LostUpdate):
+    nodes = list_involved_nodes(finding)
+    if isinstance(finding, Update):
         found_at = finding.write.at
-        accesses = [finding.read, finding.missed]
-        held = [history.last_held[node] for node in list_involved_nodes(finding) if node in history.last_held]
-        steps = [_Step(write.at, write.node, _HELD) for write in held]
+        accesses = [finding.read, finding.replaced, finding.write]
+        steps = [_Step(write.at, write.node, _HELD) for write in finding.held if write.node in nodes]
     else:
         found_at = finding.second.at
-        accesses = []
+        accesses = [access for node in nodes for access in history.recent[node]]
         steps = [_Step(finding.first.at, finding.first.node, _HELD)]
         steps.append(_Step(found_at, finding.second.node, "comes to write too"))
-    for node in list_involved_nodes(finding):
-        accesses += history.recent[node]
+    for node in nodes:
         arrivals = [step.at for step in steps if step.node == node]
         timed = [(_correct_print_time(line.ts, arrivals), escape_codes(line.line).strip()) for line in printed[node]]
         lines = [(at, text) for at, text in timed if at <= found_at and text]
         steps += [
             _Step(at, node, f"prints: {printable_text(text.encode())}", is_printed=True) for at, text in lines[-_QUOTED_LINES:]
         ]
-    steps += [_Step(access.at, access.node, _describe_access(access)) for access in set(accesses)]
+    steps += [_Step(access.at, access.node, _describe_access(access)) for access in accesses if access]
     steps.sort(key=lambda step: (step.at, not step.is_printed))
     began = next(step.at for step in steps if step.at)  # an engine may not know when a line was printed
     return [(f"{max(0.0, step.at - began):.3f} s  {names.get(step.node, step.node)}", step.text) for step in steps]
@@ -87,11 +87,29 @@ def _correct_print_time(at: float, arrivals: Iterable[float]) -> float:
     return next((arrival for arrival in arrivals if arrival < at < arrival + _LOG_DELAY_S), at)
 
 
+def describe_blind_writes(history: AccessHistory, names: Mapping[str, str]) -> str:
+    """Return sentences on the writes that have replaced an unread one, although no lost update was shown."""
+    nodes = join_names(sorted(names.get(node, node) for node in history.blind_writes))
+    text = (
+        f"But {nodes} overwrote another node's write without reading it first ({plural(history.blind_writes.total(), 'time')})"
+    )
+    outdated = [update for update in history.updates if update.is_outdated]
+    if outdated and (replaced := outdated[-1].replaced):
+        reader, other = (names.get(node, node) for node in list_involved_nodes(outdated[-1]))
+        text += f'. For example, {reader} read "{_quote(outdated[-1].read)}", {other} wrote "{_quote(replaced)}"'
+        text += f', and {reader} then wrote "{_quote(outdated[-1].write)}"'
+    doubt = "The test cannot tell whether updates were lost. They were, if a node computes what it writes from an old value"
+    return f"{text}. {doubt}."
+
+
+def _quote(access: Done) -> str:
+    return printable_text(access.text.strip()) + ("…" if len(access.text) >= QUOTED_BYTES else "")
+
+
 def _describe_access(access: Done) -> str:
     if access.operation in _PHRASES:
         return _PHRASES[access.operation]
-    text = printable_text(access.text.strip()) + ("…" if len(access.text) >= QUOTED_BYTES else "")
     verb = _VERBS[str(access.operation)]
     if access.size == 0:
         return f"{verb} nothing"
-    return f"{verb}: {text}" if access.text else verb
+    return f"{verb}: {_quote(access)}" if access.text else verb

@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from votesync_cli.chaos.lease import Lease, shows_one_waiter
 from votesync_cli.chaos.results import FaultRecord
+from votesync_cli.chaos.slow_findings import describe_blind_writes
 from votesync_cli.chaos.slow_machine import SlowTest
 from votesync_cli.chaos.tracer import Tracer
 from votesync_cli.cluster.project.dependencies import DependencyGraph
@@ -57,12 +58,8 @@ def list_gaps(coverage: Coverage, project: ComposeProject, delays: Sequence[Faul
         yield f"{'Later writes' if tested else 'Writes'} were not tested. {_explain_untested_writes(coverage, project)}"
     elif not has_finding:
         yield from _list_untested_writers(coverage, project, ending)
-        if blind := coverage.test.history.blind_writes:
-            nodes = join_names(sorted(coverage.names.get(node, node) for node in blind))
-            yield (
-                f"But {nodes} overwrote another node's write without reading it first ({plural(blind.total(), 'time')})."
-                " Those updates are lost, unless the nodes learn the value in another way."
-            )
+        if coverage.test.history.blind_writes:
+            yield describe_blind_writes(coverage.test.history, coverage.names)
         if lease and not project.node_kind.is_built_in:
             yield _LEASE_LIMITS
     if lease and coverage.tracer and coverage.tracer.problem not in ("", lease.problem):

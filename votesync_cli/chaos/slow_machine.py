@@ -12,7 +12,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
-from votesync_cli.chaos.accesses import AccessHistory, Arrived, Done, LostUpdate
+from votesync_cli.chaos.accesses import AccessHistory, Arrived, Done, Update
+from votesync_cli.chaos.lost_updates import find_lost_update
 from votesync_cli.chaos.slow_plan import SlowPlan, Write
 from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS
 from votesync_cli.sections.reader import CriticalSection
@@ -22,6 +23,7 @@ _LATER_WRITE_S = 0.05  # for which the later writes of a turn are held; the last
 _HELD_LATER_WRITES = 3  # of each turn
 _READ_S = 2.0
 _HELD_READS = 3
+_READ_MARGIN_S = 0.5  # for which a read still waits for the held write after that is released
 _HEAD_START_S = 0.1  # in which the second of two writers can finish its turn before the first one goes on
 _MEETING_LIMIT_S = 15.0  # for the calls of two writers to return
 
@@ -96,7 +98,7 @@ class SlowTest:
         self.history = AccessHistory()
         self.turns = Counter[str]()
         self.tested = Counter[str]()
-        self.finding: TwoWriters | LostUpdate | None = None
+        self.finding: TwoWriters | Update | None = None  # a lost update is found only at the end, from all updates
         self.is_over = False
         self._nodes = nodes
         self._seconds = seconds
@@ -112,6 +114,7 @@ class SlowTest:
         self._held_turns: dict[int, Write] = {}
         self._later_writes = 0
         self._held_reads = 0
+        self._suspect_reads = 0
 
     def handle_event(self, now: float, event: Arrived | Done | Progress) -> list[Action]:
         """Return what has to be done after an event."""
@@ -120,16 +123,17 @@ class SlowTest:
             self._deadline = now + self._seconds
             self._resumed_at = now
         if isinstance(event, Progress):
-            return list(self._handle_progress(event))
+            actions = list(self._handle_progress(event))
+            if self.is_over and not self.finding:
+                self.finding = find_lost_update(self.history.updates)
+            return actions
         if isinstance(event, Done):
             return list(self._handle_result(event))
         self._waiting[event.call] = event
         if self.history.note_arrival(event) and not self.finding:
             return list(self._handle_write(event))
-        may_hold = not (self._delay or self._meeting or self.finding) and self._held_reads < _HELD_READS
-        if event.operation == "read" and may_hold and self.history.may_be_within_turn(event.node):
-            self._held_reads += 1  # if another node comes to write meanwhile, the read is outside the lock
-            return [self._begin_delay(BeginDelay("read", event.node, _READ_S))]
+        if event.operation == "read" and not (self._meeting or self.finding):
+            return list(self._handle_read(event))
         return list(self._release([event.call]))
 
     def list_open_calls(self) -> list[Arrived]:
@@ -145,6 +149,22 @@ class SlowTest:
             return self._count_quiet_seconds() > STALL_SECONDS
         return self._count_quiet_seconds() > IDLE_SECONDS and self._progress.changed_at is not None
 
+    def _handle_read(self, read: Arrived) -> Iterator[Action]:
+        """Let some reads wait for another node's write, to see whether the reader's next write follows from what it reads."""
+        if not self._delay and self._held_reads < _HELD_READS and self.history.may_be_within_turn(read.node):
+            self._held_reads += 1
+            yield self._begin_delay(BeginDelay("read", read.node, _READ_S))
+            return
+        if self._delay and self._delay.kind == "write" and self.history.blind_writes[read.node]:
+            self._suspect_reads += 1
+            if self._suspect_reads % 2:  # the others still show outdated values, and two nodes within their turns
+                self._release_at[read.call] = self._delay.until + _READ_MARGIN_S
+                return
+        yield from self._release([read.call])
+
+    def _list_waiting_reads(self) -> list[int]:
+        return [call.call for call in self._waiting.values() if call.operation == "read"]
+
     def _handle_write(self, write: Arrived) -> Iterator[Action]:
         first = next((each for each in self._writes.values() if each.node != write.node), None)
         self._writes[write.call] = write
@@ -159,9 +179,10 @@ class SlowTest:
             return
         if self._delay and self._delay.kind == "read":
             yield from self._end_delay()
-            yield from self._release([call for call in self._waiting if call not in self._writes])
         if not self._delay:
             yield from self._hold_write(write)
+            held_until = self._delay.until if self._delay else self._now
+            self._release_at |= dict.fromkeys(self._list_waiting_reads(), held_until + _READ_MARGIN_S)
         elif self._delay.kind == "pause":
             yield from self._release([write.call])
 
@@ -209,7 +230,9 @@ class SlowTest:
         if (turn := self._held_turns.pop(result.call, None)) and result.operation:
             self.plan.writes.append(turn)
             self.tested[result.node] += 1
-        lost_update = self.history.note_result(result)
+        self.history.note_result(result)
+        if result.operation not in (None, "read", "empty") and not (self._delay and self._delay.kind == "read"):
+            yield from self._release(self._list_waiting_reads())
         meeting = self._meeting
         if meeting and result.call in meeting.unfinished:
             meeting.unfinished.remove(result.call)
@@ -219,8 +242,6 @@ class SlowTest:
             elif not meeting.unfinished:
                 self._meeting = None
                 self.finding = meeting.writers
-        elif lost_update and not meeting:
-            self.finding = self.finding or lost_update
         if self.finding:
             self._deadline = min(self._deadline, self._now + _HEAD_START_S)  # to see the rest of the turn
 

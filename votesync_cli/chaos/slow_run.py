@@ -12,7 +12,7 @@ from functools import partial
 
 from node_runtime.client.history import now_mono
 from votesync_cli.advice import format_command
-from votesync_cli.chaos.accesses import Arrived, Done, LostUpdate, Observer
+from votesync_cli.chaos.accesses import Arrived, Done, Observer, Update
 from votesync_cli.chaos.lease import Lease
 from votesync_cli.chaos.lease_observer import LeaseObserver
 from votesync_cli.chaos.plan import PlannedFault
@@ -187,7 +187,7 @@ class SlowRun(ChaosRun):
             has_awaited_download=self._has_awaited_download and not (tested or test.finding or self._observer.problem),
             two_writers=self._finding_text,
             is_traced=not self._lease,
-            is_lost_update=isinstance(test.finding, LostUpdate),
+            is_lost_update=isinstance(test.finding, Update),
             has_started_nodes=self.starts_nodes,
         )
 
@@ -227,7 +227,8 @@ class SlowRun(ChaosRun):
 
     def _run_test(self) -> None:
         self.started_at = self.read_time()
-        self._earlier_entries = self.growth.count_entries()
+        self.print_news()
+        self._earlier_entries = self.growth.entries
         try:
             while not (self._test.is_over or self._is_cancelled.is_set()):
                 self._update_observer()
@@ -287,9 +288,9 @@ class SlowRun(ChaosRun):
             self._has_finding = bool(self.unexpected_exits or self.start_errors) or self._has_file_finding()
             self._checked_at = self.read_time()
         growth = self.growth
-        entries = growth.count_entries()
+        entries = growth.entries
         self._earlier_entries = min(self._earlier_entries, entries)  # a program may empty the file
-        has_rounds = bool(growth.count_messages())
+        has_rounds = bool(growth.messages)
         is_untouched = self.starts_nodes and len(growth.sizes) == 1 and not self._written_at
         return Progress(
             messages=entries - self._earlier_entries,

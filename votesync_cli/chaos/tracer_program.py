@@ -4,8 +4,9 @@ An engine runs this text with `python -c` in a container, so it imports nothing 
 the file. It changes no memory and no register of a process. It ends with its input, and the kernel then lets every process
 go on.
 
-Input and output are lines of JSON. It takes `{"containers": {ID: NAME}}`, `{"release": CALL}` and `{"sends": [SEED, SHARE,
-SECONDS]}`. It gives `{"ready": true}` or `{"error": TEXT}`, and an `event` when a call has `arrived` and when it is `done`.
+Input and output are lines of JSON. It takes `{"containers": {ID: NAME}}`, `{"release": CALL}`, `{"quoted_bytes": COUNT}`
+and `{"sends": [SEED, SHARE, SECONDS]}`. It gives `{"ready": true}` or `{"error": TEXT}`, and an `event` when a call has
+`arrived` and when it is `done`.
 """
 
 from __future__ import annotations
@@ -14,9 +15,9 @@ import contextlib
 import ctypes
 import itertools
 import json
+import mmap
 import os
 import random
-import re
 import select
 import signal
 import stat
@@ -41,7 +42,7 @@ CALL_NUMBERS = {
     "sendfile": (40, 71),
     "splice": (275, 76),
     "copy_file_range": (326, 285),
-    "recvfrom": (45, 207),
+    "mmap": (9, 222),
     "sendto": (44, 206),
     "sendmsg": (46, 211),
     "sendmmsg": (307, 269),
@@ -62,7 +63,7 @@ ARCHITECTURES = (0xC000003E, 0xC00000B7)  # AUDIT_ARCH_X86_64 and AUDIT_ARCH_AAR
 _CALL_NAMES = {(arch, row[column]): name for name, row in CALL_NUMBERS.items() for column, arch in enumerate(ARCHITECTURES)}
 # Which argument of a call is the descriptor that it reads, or the one that it changes.
 _READ_ARGUMENT = dict.fromkeys(("read", "readv", "pread64", "preadv", "preadv2", "splice", "copy_file_range"), 0)
-_READ_ARGUMENT |= {"sendfile": 1, "recvfrom": 0}
+_READ_ARGUMENT |= {"sendfile": 1}
 _WRITE_ARGUMENT = dict.fromkeys(("write", "writev", "pwrite64", "pwritev", "pwritev2", "sendto", "sendmsg", "sendmmsg"), 0)
 _WRITE_ARGUMENT |= {"sendfile": 0, "ftruncate": 0, "fallocate": 0, "splice": 2, "copy_file_range": 2}
 _CALLS_WITH_OFFSET = ("pread64", "preadv", "preadv2", "pwrite64", "pwritev", "pwritev2")
@@ -78,8 +79,6 @@ _EVENT_STOP = 128
 _WAIT_FOR_THREADS = 0x40000000
 _AT_FDCWD = -100
 _PATH_BYTES = 4096
-_QUOTED_BYTES = 80
-_RECEIVED_BYTES = 2048  # that are kept of each container
 _QUICK_SCAN_S = 0.005  # while a container has no traced process, since it may be about to start
 _SLOW_SCAN_S = 0.2
 _YOUNG_S = 2.0  # for which a new process may still be moved into a container
@@ -130,19 +129,26 @@ def read_memory(thread: int, address: int, size: int) -> bytes:
 
 
 def classify_path_call(thread: int, name: str, arguments: Sequence[int], file: Path) -> tuple[str, int] | None:
-    """Return the operation and the offset of a call that names a path, if it changes the file. Raises: OSError."""
+    """Return the operation and the offset of a call that names a path, if it changes the file or opens it only to read.
+
+    Raises: OSError.
+    """
     index = _PATH_ARGUMENT[name]
+    only_reads = False
     if name.startswith("open"):
         flags = arguments[index + 1]
         if name == "openat2":  # the argument is the address of a structure that begins with them
             flags = int.from_bytes(read_memory(thread, flags, 8), sys.byteorder)
-        if not flags & os.O_TRUNC:
+        only_reads = not flags & (os.O_WRONLY | os.O_RDWR | os.O_TRUNC)
+        if not (only_reads or flags & os.O_TRUNC):
             return None
     text = os.fsdecode(read_memory(thread, arguments[index], _PATH_BYTES).partition(b"\0")[0])
     directory = ctypes.c_int(arguments[index - 1]).value if name in _CALLS_WITH_DIRECTORY else _AT_FDCWD
     base = "cwd" if directory == _AT_FDCWD else f"fd/{directory}"
-    path = Path(f"/proc/{thread}/{'root' if text.startswith('/') else base}/{text}")
+    path = Path(f"/proc/{thread}/root{text}" if text.startswith("/") else f"/proc/{thread}/{base}/{text}")
     is_its_name = path.name == file.name and is_same_file(path.parent, file.parent)  # the file may be missing
+    if only_reads:
+        return ("open to read", 0) if is_its_name else None
     if name.startswith("rename"):
         return ("replace", 0) if is_its_name else None
     if not (is_its_name or (not name.startswith("unlink") and is_same_file(path, file))):
@@ -151,10 +157,11 @@ def classify_path_call(thread: int, name: str, arguments: Sequence[int], file: P
 
 
 def classify_call(thread: int, name: str, arguments: Sequence[int], file: Path) -> tuple[str, int] | None:
-    """Return the operation and the offset of a call on the file or a socket, or the address to which it receives.
-
-    Raises: OSError.
-    """
+    """Return the operation and the offset of a call on the file, or of one that sends to a socket. Raises: OSError."""
+    if name == "mmap":
+        _, _, protection, sharing, descriptor, *_ = arguments
+        is_writable = protection & mmap.PROT_WRITE and sharing & mmap.MAP_SHARED
+        return ("map", 0) if is_writable and is_same_file(f"/proc/{thread}/fd/{ctypes.c_int(descriptor).value}", file) else None
     if name in _PATH_ARGUMENT:
         return classify_path_call(thread, name, arguments, file)
     for operation, table in ("write", _WRITE_ARGUMENT), ("read", _READ_ARGUMENT):
@@ -165,13 +172,12 @@ def classify_call(thread: int, name: str, arguments: Sequence[int], file: Path) 
         mode = link.stat().st_mode
         if stat.S_ISSOCK(mode) and operation == "write" and descriptor > 2:  # the standard output may be a socket too
             return "send", 0
-        if stat.S_ISSOCK(mode) and name in ("read", "recvfrom"):
-            return "receive", arguments[1]
         if not (stat.S_ISREG(mode) and is_same_file(link, file)):
             continue
-        if name in ("ftruncate", "fallocate"):
-            size = arguments[1] if name == "ftruncate" else file.stat().st_size
-            return "resize" if size or name == "fallocate" else "empty", size
+        if name == "fallocate":
+            return "resize", file.stat().st_size
+        if name == "ftruncate":
+            return "resize" if arguments[1] else "empty", arguments[1]
         _, position, _, flags, *_ = Path(f"/proc/{thread}/fdinfo/{descriptor}").read_text("ascii").split()
         if operation == "write" and int(flags, 8) & os.O_APPEND:
             return "append", 0
@@ -179,12 +185,12 @@ def classify_call(thread: int, name: str, arguments: Sequence[int], file: Path) 
     return None
 
 
-def read_beginning(file: Path, offset: int) -> bytes:
-    """Return the first bytes from an offset on. A link is not followed, since it could lead to any file of the host."""
+def read_beginning(file: Path, offset: int, size: int) -> bytes:
+    """Return up to so many bytes from an offset on. A link is not followed, since it could lead to any file of the host."""
     if os.path.realpath(file) != str(file):
         return b""
     with open(os.open(file, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK), "rb", buffering=0) as stream:
-        return os.pread(stream.fileno(), _QUOTED_BYTES, offset)
+        return os.pread(stream.fileno(), size, offset)
 
 
 def send_line(**fields: object) -> None:
@@ -204,8 +210,8 @@ class Tracer:
         self._stopped_until: dict[int, float] = {}  # by thread
         self._numbers = itertools.count(1)
         self._readers: set[str] = set()  # that have read since the last change, so that another read says nothing new
-        self._buffers: dict[int, int] = {}  # the address to which a thread is receiving
-        self._received: dict[str, bytes] = {}  # by container, since it last read the file
+        self._openers: set[str] = set()  # whose `open` was stopped in place of their next read
+        self._quoted_bytes = 0
         self._delays_after_send: dict[int, float] = {}  # in seconds, by thread
         self._next_send_delay: dict[str, float] = {}  # the earliest time, by container
         self._random = random.Random()
@@ -218,6 +224,7 @@ class Tracer:
         if "containers" in request:
             self._containers = request["containers"]
             self._scanned_at = self._next_full_scan = 0.0
+        self._quoted_bytes = request.get("quoted_bytes", self._quoted_bytes)
         if "sends" in request:
             seed, self._send_share, self._send_seconds = request["sends"]
             self._random.seed(seed)
@@ -289,7 +296,7 @@ class Tracer:
                         raise OSError(0, f"{name} cannot be traced ({error.strerror})") from None
 
     def _handle_stop(self, thread: int, status: int, now: float) -> None:
-        """Let a stopped thread go on, now or later. Raises: ProcessLookupError."""
+        """Let a stopped thread go on, now or later. Raises: OSError; ProcessLookupError if it has been killed."""
         if thread not in self._names:  # a traced thread has created it
             self._names[thread] = self._find_container(thread)
         cause = os.WSTOPSIG(status)
@@ -308,23 +315,33 @@ class Tracer:
         self._stopped_until[thread] = now + seconds
 
     def _begin_call(self, thread: int, name: str, arguments: Sequence[int], now: float) -> float:
-        """Report a call if it uses the file. Return for how long its thread stays stopped at most."""
+        """Report a call if it uses the file. Return for how long its thread stays stopped at most. Raises: OSError."""
         node = self._names[thread]
         access = None
         with contextlib.suppress(OSError):  # a wrong descriptor or address, with which the call fails too
             access = classify_call(thread, name, arguments, self._file)
-        if not access or (access[0] == "read" and node in self._readers):
+        if not access or (access[0] in ("read", "open to read") and node in self._readers):
             return 0.0
         operation, start = access
         if operation == "send":
             return self._choose_send_delay(thread, node, now)
-        if operation == "receive":
-            self._buffers[thread] = start
-            return 0.0
+        if operation == "map":
+            raise OSError(0, f"{node} writes the file through mmap, which needs no further system call")
         call = {"call": next(self._numbers), "node": node, "operation": operation}
+        self._calls[thread] = call | {"start": start, "inode": self._find_inode()}
+        if operation == "read" and node in self._openers:
+            self._openers.remove(node)
+            return 0.0
+        if operation == "open to read":  # a read that is held later would miss a file that has been renamed onto this one
+            self._openers.add(node)
+            call["operation"] = "read"
         send_line(event="arrived", at=time.time(), **call)
-        self._calls[thread] = call | {"start": start}
         return _LONGEST_STOP_S
+
+    def _find_inode(self) -> int | None:
+        with contextlib.suppress(OSError):  # the file is missing
+            return self._file.stat().st_ino
+        return None
 
     def _choose_send_delay(self, thread: int, node: str, now: float) -> float:
         """Delay a share of the sends, but leave each container half of its time, however much it sends.
@@ -341,31 +358,25 @@ class Tracer:
         return 0.0
 
     def _finish_call(self, thread: int, result: int) -> None:
-        """Report what a thread's call has done, if it was reported to have arrived."""
-        if (address := self._buffers.pop(thread, None)) and result > 0:
-            self._keep_received(thread, address, result)
+        """Report what a thread's call has done, if it has used the file."""
         if (call := self._calls.pop(thread, None)) is None:
             return
         operation = call["operation"]
         text = b""
         size = result if operation in ("read", "write", "append") else None  # otherwise, the whole rest has changed
-        if result < 0 or (size == 0 and operation != "read"):
+        is_replaced = call.pop("inode") != self._find_inode()
+        has_no_text = is_replaced if operation == "read" else size == 0
+        if result < 0 or has_no_text or operation == "open to read":
             send_line(event="done", at=time.time(), **call | {"operation": None})
             return
         self._readers = self._readers | {call["node"]} if operation == "read" else set()
         with contextlib.suppress(OSError):  # the call may have removed the file
             if operation == "append":
                 call["start"] = max(0, self._file.stat().st_size - result)
-            text = read_beginning(self._file, call["start"])[:size]
-        received = self._received.pop(call["node"], b"") if operation == "read" else self._received.get(call["node"], b"")
-        numbers = sorted(set(re.findall("[0-9]+", received.decode("latin-1"))))
-        send_line(event="done", at=time.time(), size=size, text=text.decode("latin-1"), received=numbers, **call)
-
-    def _keep_received(self, thread: int, address: int, size: int) -> None:
-        node = self._names[thread]
-        with contextlib.suppress(OSError):  # the thread has been killed
-            data = read_memory(thread, address, min(size, _RECEIVED_BYTES))
-            self._received[node] = (self._received.get(node, b"") + b"\n" + data)[-_RECEIVED_BYTES:]
+            if operation == "replace":
+                size = self._file.lstat().st_size
+            text = read_beginning(self._file, call["start"], self._quoted_bytes)[:size]
+        send_line(event="done", at=time.time(), size=size, text=text.decode("latin-1"), **call)
 
 
 def _collect_stops() -> Iterator[tuple[int, int]]:

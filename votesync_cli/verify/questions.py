@@ -17,7 +17,7 @@ from votesync_cli.verify.run_facts import ChaosFacts, FileFacts, IdleNode, RunFa
 
 _HARMLESS_OPENS = "That is correct only if your nodes open the file before their turn, or lock it with flock"
 _HARMLESS_WRITES = "That is correct only if your nodes may write to this file outside their turn"
-_HARMLESS_READ = "That is correct only if what it wrote does not depend on what it had read"
+_OUTDATED_READ = "The nodes compute each write from what they have read, so they have to read within their turn"
 _LOCK_ADVICE = "To test a lock, print `ENTER <Unix time>` before each write, and `LEAVE <Unix time>` after it"
 _ONE_PERMISSION = "by what the nodes printed, only one had the permission at a time"
 _NOTHING_WRITTEN = "the nodes have written nothing to the file"
@@ -396,7 +396,7 @@ def check_writers(facts: RunFacts) -> Findings:
         if chaos.proven_writers or file.broken_rules.keys() & {"order", "one-writer"}:
             yield Finding(Reply.NO, chaos.proven_writers or chaos.two_writers, Severity.MISTAKE)
         else:
-            yield Finding(Reply.PROBABLY_NOT, f"{chaos.two_writers}. {_name_harmless_cause(chaos)}", Severity.SIGN)
+            yield Finding(Reply.PROBABLY_NOT, f"{chaos.two_writers}. {_explain_sign(chaos)}", Severity.SIGN)
         return
     if chaos:
         yield from (Finding(Reply.NOT_TESTED, doubt, Severity.DOUBT) for doubt in chaos.doubts)
@@ -430,10 +430,10 @@ def _check_compared_writers(file: FileFacts, chaos: ChaosFacts | None) -> Findin
         yield Finding(Reply.NOT_TESTED, "two writers show only in the test with slow nodes")
 
 
-def _name_harmless_cause(chaos: ChaosFacts) -> str:
-    """Return which correct program would have given the finding of the slow test too."""
+def _explain_sign(chaos: ChaosFacts) -> str:
+    """Return why a lost update is suspected, or which correct program would have shown two writers too."""
     if chaos.is_lost_update:
-        return _HARMLESS_READ
+        return _OUTDATED_READ
     return _HARMLESS_WRITES if chaos.is_traced else _HARMLESS_OPENS
 
 

@@ -32,7 +32,7 @@ balance = pathlib.Path("/data/value")
 open(f"/data/ready-{os.uname().nodename}", "w").close()
 while len(list(balance.parent.glob("ready-*"))) < 2:
     time.sleep(0.01)
-for turn in range(3):
+for turn in range(5):
     early = balance.read_text() if os.environ["STYLE"] == "reads early" else ""
     with open("/data/lock", "a") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -122,22 +122,34 @@ def test_each_way_to_use_the_file_is_seen_and_no_other_file(make_project):
     assert seen == [access for _, expected in steps for access in expected]
 
 
-def test_a_write_comes_with_the_numbers_that_the_node_has_received_since_its_read(make_project):
-    statements = "import socket; a, b = socket.socketpair(); a.send(b'7'); b.recv(9); open('value').read();"
-    statements += "a.send(b'token 42'); b.recv(99); open('value', 'a').write('1')"
-    received = {}
-    with trace(make_project(WAITING_NODE), statements) as tracer:
+def test_the_tracer_gives_up_once_a_node_maps_the_file_for_writing(make_project):
+    statements = "import mmap; file = open('value', 'r+b'); mmap.mmap(file.fileno(), 3, access=mmap.ACCESS_READ);"
+    statements += "os.pread(file.fileno(), 3, 0); mmap.mmap(file.fileno(), 3)[:] = b'200'"
+    directory = make_project(WAITING_NODE)
+    with trace(directory, statements) as tracer:
+        (read,) = until(lambda: tracer.read_events(0.01), "the read is held")
+        assert tracer.problem == ""
+        tracer.release_call(read.call)
+        until(lambda: not tracer.read_events(0.01) and tracer.problem, "the tracer has given up")
+        until(lambda: (directory / "data/done").exists(), "the node goes on")
+    assert "a#1 writes the file through mmap" in tracer.problem
+    assert (directory / "data/value").read_text("utf-8") == "200"
 
-        def release_calls():
-            for event in tracer.read_events(0.01):
-                if isinstance(event, Arrived):
-                    tracer.release_call(event.call)
-                else:
-                    received[event.operation] = event.received
-            return "append" in received
 
-        until(release_calls, "the write is done")
-    assert received["append"] == {"42"}
+@pytest.mark.parametrize(
+    ("mode", "texts"),
+    [pytest.param("r", [b"200"], id="held before it opens the file"), pytest.param("r+", [], id="it has the old file open")],
+)
+def test_a_held_read_is_reported_with_the_text_that_it_gets_after_a_rename(make_project, mode, texts):
+    directory = make_project(WAITING_NODE)
+    events = []
+    with trace(directory, f"open('value', '{mode}').read(); open('value', 'a').write('1')") as tracer:
+        (read,) = until(lambda: tracer.read_events(0.01), "the read is held")
+        (directory / "data/new").write_text("200", "utf-8")
+        (directory / "data/new").replace(directory / "data/value")
+        tracer.release_call(read.call)
+        until(lambda: events.extend(tracer.read_events(0.01)) or any(isinstance(each, Arrived) for each in events), "the write")
+    assert [event.text for event in events if event.operation == "read"] == texts
 
 
 def test_another_project_stays_untraced_and_a_held_node_goes_on_when_the_helper_is_killed(make_project):
@@ -163,7 +175,7 @@ def run_slow_test(directory, code):
 def test_a_bank_is_tested_with_its_balance_and_stopped_afterwards(make_project):
     directory = make_project(BANK, STYLE="correct")
     assert run_slow_test(directory, 0)["outcome"] == "no-mistake"
-    assert (directory / "data/value").read_text("utf-8") == "160"
+    assert (directory / "data/value").read_text("utf-8") == "200"
     assert not docker("ps", "--all", "--quiet", "--filter", f"name={directory.name}-[ab]-").strip()
 
 

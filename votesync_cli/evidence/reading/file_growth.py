@@ -34,7 +34,7 @@ class FileGrowth:
         self._count = 0
         self._counted_end = b""  # a read may end within `_MESSAGE_START`
         self._was_overwritten = False  # since the last size was noted
-        self.count_messages()
+        self.messages = self.count_messages()  # when the last size was noted
 
     def measure_size(self, now: float) -> None:
         """Note the size of the file if the file has changed."""
@@ -45,7 +45,7 @@ class FileGrowth:
         if size is None:
             self.times[-1] = now
             return
-        self.count_messages()
+        self.messages = self.count_messages()
         has_started_over = size < self.sizes[-1] or (self._was_overwritten and self.sizes[-1] > 0)
         self._was_overwritten = False
         if has_started_over:
@@ -94,10 +94,10 @@ class FileGrowth:
             return self._count if len(data) < _READ_BYTES else None
         return None
 
-    def count_entries(self) -> int:
-        """Return how many messages the file has, or else how many lines, if its format is another; 0 if that is not known."""
-        messages = self.count_messages()
-        return self._cursor.line_count if messages == 0 else messages or 0
+    @property
+    def entries(self) -> int:
+        """The number of `messages`, or else that of the lines, if the file has another format; 0 if that is not known."""
+        return self._cursor.line_count if self.messages == 0 else self.messages or 0
 
     def count_open_messages(self) -> int:
         """Return how many messages follow the last separator."""

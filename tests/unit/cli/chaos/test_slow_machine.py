@@ -1,12 +1,15 @@
 """The decisions of the slow test, as transcripts of what the nodes do and what the test answers."""
 
 import itertools
+import json
+from random import Random
 
 import pytest
 
-from votesync_cli.chaos.accesses import Arrived, Done, LostUpdate
+from votesync_cli.chaos.accesses import Arrived, Done, Update
+from votesync_cli.chaos.lost_updates import find_lost_update
 from votesync_cli.chaos.results import FaultRecord
-from votesync_cli.chaos.slow_findings import describe_finding, list_last_steps
+from votesync_cli.chaos.slow_findings import describe_blind_writes, describe_finding, list_last_steps
 from votesync_cli.chaos.slow_machine import BeginDelay, EndDelay, Progress, Release, SlowTest, TwoWriters
 from votesync_cli.chaos.slow_plan import SlowPlan, draw_delays
 from votesync_cli.cluster.engines.base import LogLine
@@ -20,7 +23,6 @@ class Transcript:
         self.test = SlowTest(["a", "b", "c"], SlowPlan(3, draw_delays(1, 3), starts_nodes), seconds)
         self.now = 100.0
         self.size = 0
-        self.received = frozenset()
         self.progress = Progress()
         self.numbers = itertools.count(1)
         self.actions = []
@@ -47,11 +49,11 @@ class Transcript:
             self.wait(0.01)
         self.now += 0.001
         start = self.size if call.operation == "append" else start
-        size = len(text) if call.operation in ("read", "write", "append") else None
+        size = len(text) if call.operation in ("read", "write", "append", "replace") else None
         if call.operation != "read":
             self.size = start + len(text)
             self.progress = self.progress._replace(changed_at=self.now)
-        return self.send(Done(call.call, call.node, call.operation, self.now, start, size, text.encode(), self.received))
+        return self.send(Done(call.call, call.node, call.operation, self.now, start, size, text.encode()))
 
     def play(self, script):
         """Make the calls of `NODE OPERATION [TEXT [OFFSET]]; …`, one after the other. `|` separates turns."""
@@ -60,7 +62,7 @@ class Transcript:
             for step in turn.split(";"):
                 node, operation, text, start, *_ = *step.split(), "", ""
                 self.finish(self.arrive(node, operation)[0], text, int(start or 0))
-        return self.test.finding
+        return self.test.finding or find_lost_update(self.test.history.updates)
 
 
 def test_a_write_is_held_and_then_released():
@@ -152,45 +154,159 @@ def test_a_later_write_of_a_turn_is_held_briefly_since_the_lock_may_be_gone():
     assert run.test.finding[:2] == (body, other)
 
 
-def test_a_read_right_after_the_nodes_own_write_is_held_until_another_node_comes():
+def test_a_read_right_after_the_nodes_own_write_is_held_until_another_node_has_written():
     run = Transcript()
     run.play("a read 1; a empty; a write 2")
     read, actions = run.arrive("a", "read")
     assert actions == [BeginDelay("read", "a", 2.0)]
     run.play("b read 2")
-    write, actions = run.arrive("b", "empty")
-    assert actions == [EndDelay(), Release(read.call), BeginDelay("write", "b", 2.0)]
-    run.finish(read, "2")
-    run.finish(write)
-    assert isinstance(run.play("b write 3 | a empty; a write 3"), LostUpdate)
+    emptying, actions = run.arrive("b", "empty")
+    assert actions == [EndDelay(), BeginDelay("write", "b", 2.0)]
+    assert run.finish(emptying) == []
+    assert run.finish(run.arrive("b", "write")[0], "3") == [Release(read.call)]
 
 
-WARM_UP = "a read 0; a empty; a write 1 | b read 1; b empty; b write 2 | "
+def test_a_held_read_goes_on_if_the_other_node_only_empties_the_file():
+    run = Transcript()
+    run.play("a read 1; a write 2")
+    read, _ = run.arrive("a", "read")
+    run.finish(run.arrive("b", "empty")[0])
+    assert run.wait(0.6) == [Release(read.call)]
+
+
+def test_every_second_read_of_a_node_that_has_overwritten_an_unread_write_waits_for_the_held_write():
+    run = Transcript()
+    run.play("a read 1 | b read 1 | a write 2 | b write 2")
+    write, _ = run.arrive("c", "write")
+    assert run.arrive("a", "read")[1] == [Release(write.call + 1)]
+    first, actions = run.arrive("b", "read")
+    assert actions == []
+    assert run.arrive("b", "read")[1] == [Release(first.call + 1)]
+    assert run.finish(write, "3") == [Release(first.call)]
+
+
+def run_program(compute, *, reads_early, nodes="abc", turns=5, first="100", pause=0.3, lock_order=None):
+    """Run nodes that take turns with a correct lock under a whole test, and return that test.
+
+    In each turn, a node waits for a `pause`, reads the file before or after it gets the lock, and writes
+    `compute(index of the node, its turn, what it has read, what the file has, the time)`.
+    """
+    run = Transcript()
+    content = first
+    queue = []
+
+    def call(node, operation, text=""):
+        nonlocal content
+        arrived, _ = run.arrive(node, operation)
+        while Release(arrived.call) not in run.actions:
+            yield
+        content = content if operation == "read" else text
+        run.finish(arrived, content)
+        return content
+
+    def take_turns(node):
+        for turn in range(turns):
+            until = run.now + pause
+            while run.now < until:
+                yield
+            seen = (yield from call(node, "read")) if reads_early else None
+            queue.append(node)
+            if lock_order:
+                queue[1:] = lock_order.sample(queue[1:], len(queue) - 1)
+            while queue[0] != node:
+                yield
+            seen = seen if reads_early else (yield from call(node, "read"))
+            text = compute(nodes.index(node), turn, seen, content, run.now)
+            yield from call(node, "replace", text)
+            queue.pop(0)
+
+    running = [take_turns(node) for node in nodes]
+    while running and not run.test.is_over:
+        run.wait(0.05)
+        running = [node for node in running if next(node, "ended") is None]
+    while not run.test.is_over:
+        run.wait(0.1, have_nodes_ended=True)
+    return run.test
+
+
+def add_to_json(node, turn, seen, content, now):
+    return json.dumps({"by": node, "balance": json.loads(seen)["balance"] + 2.1 * (node + 1)})
+
+
+# The first content of the file, and how a node computes its write from its read.
+COMPUTED = {
+    "a counter": ("0", lambda node, turn, seen, content, now: str(int(seen) + 1)),
+    "deposits and withdrawals": ("100", lambda node, turn, seen, content, now: str(int(seen) + (10, -25, 7)[node])),
+    "a balance beside the writer's number": ('{"by": 0, "balance": 100}', add_to_json),
+    "a list that is written again as a whole": ("visits:", lambda node, turn, seen, content, now: f"{seen} {'abc'[node]}"),
+}
+# The same for nodes that only display what they read.
+DISPLAYED = {
+    "the holder and its turn": ("holder 0 turn 0", lambda node, turn, seen, content, now: f"holder {node} turn {turn + 1}"),
+    "only the turn": ("0", lambda node, turn, seen, content, now: str(turn + 1)),
+    "a total of its own": ("0", lambda node, turn, seen, content, now: str(10 * (turn + 1))),
+    "its name": ("-", lambda node, turn, seen, content, now: "abc"[node]),
+    "the time": ("100.0", lambda node, turn, seen, content, now: f"{now:.3f}"),
+    "the time in whole seconds": ("100", lambda node, turn, seen, content, now: f"{now:.0f}"),
+    "a roll of a die": ("1", lambda node, turn, seen, content, now: str(Random(now).randint(1, 6))),
+    "a value that comes with a token": ("0", lambda node, turn, seen, content, now: str(int(content) + 1)),
+}
+SCHEDULES = [
+    pytest.param({}, id="three nodes"),
+    pytest.param({"pause": 0}, id="no pause"),
+    pytest.param({"nodes": "ab", "turns": 4}, id="two nodes"),
+    pytest.param({"nodes": "ab", "turns": 4, "pause": 0}, id="two nodes without a pause"),
+]
+
+
+@pytest.mark.parametrize("schedule", SCHEDULES)
+@pytest.mark.parametrize(("first", "compute"), COMPUTED.values(), ids=COMPUTED)
+def test_nodes_lose_updates_if_they_compute_from_a_read_before_their_turn(first, compute, schedule):
+    lost = run_program(compute, reads_early=True, first=first, **schedule).finding
+    assert isinstance(lost, Update)
+    assert lost.replaced.text != lost.read.text
+    assert run_program(compute, reads_early=False, first=first, **schedule).finding is None
+
+
+@pytest.mark.parametrize("schedule", SCHEDULES)
+@pytest.mark.parametrize(("first", "compute"), DISPLAYED.values(), ids=DISPLAYED)
+def test_nodes_that_only_display_the_file_before_their_turn_pass(first, compute, schedule):
+    for lock_order in None, Random(1):
+        assert run_program(compute, reads_early=True, first=first, lock_order=lock_order, **schedule).finding is None
+
+
+def test_a_pass_shows_an_overwritten_value_if_the_amounts_differ_from_turn_to_turn():
+    test = run_program(lambda node, turn, seen, *_: str(int(seen) + turn * turn + node), reads_early=True, nodes="ab", turns=2)
+    assert test.finding is None
+    example = 'For example, north read "100", b wrote "101", and north then wrote "101". The test cannot tell whether updates'
+    assert example in describe_blind_writes(test.history, {"a": "north"})
+
+
+WARM_UP = "a read 0; a empty; a write 1 | b read 1; b empty; b write 2 | a read 2; a write 3 | a read 3; a write 4 | "
 LOST = {
-    "reads before it takes the lock": WARM_UP + "a read 2 | b read 2; b empty; b write 5 | a empty; a write 3",
-    "replaces the file by a rename": WARM_UP + "a read 2 | b read 2; b replace 5 | a replace 3",
-    "empties the file, and appends the new value": WARM_UP + "a read 2 | b read 2; b write 5 | a empty; a append 3",
-    "both find the file empty, and add their own amount": "a read | b read | a empty; a write 10 | b empty; b write 25",
-    "writes in place": WARM_UP + "a read 2 | b read 2; b write 5 | a write 3",
-    "keeps the value from its start": "a read 100 | b read 100 | a empty; a write 110 | b empty; b write 110",
+    "reads before it takes the lock": WARM_UP + "a read 4 | b read 4; b empty; b write 5 | a empty; a write 5",
+    "replaces the file by a rename": WARM_UP + "a read 4 | b read 4; b replace 5 | a replace 5",
+    "empties the file, and appends the new value": WARM_UP + "a read 4 | b read 4; b write 5 | a empty; a append 5",
+    "writes in place": WARM_UP + "a read 4 | b read 4; b write 5 | a write 5",
 }
 CORRECT = {
-    "reads within the lock": WARM_UP + "a read 2; a empty; a write 3",
+    "reads within the lock": WARM_UP + "a read 4; a empty; a write 5",
     "shows the file outside the lock, then appends": "a append 1 | b append 2 | a read 12 | b append 3 | a append 4",
     "shows the file, then seeks to its end": "a append 1 | b append 2 | a read 12 | b write 3 2 | a write 4 3",
-    "looks first, and reads again within the lock": WARM_UP + "a read 2 | b read 2; b write 3 | a read 3; a write 4",
+    "looks first, and reads again within the lock": WARM_UP + "a read 4 | b read 4; b write 5 | a read 5; a write 6",
     "shows the value once, then gets it with a token": "a read 1 | b read 1 | a write 2 | b write 3 | a write 4 | b write 5",
     "checks its own write within the lock": "a write a; a read a | b write b; b read b | " * 3 + "a write a",
-    "shows all records, and rewrites only its own": WARM_UP + "a read 2 | b write y 10 | a write x 20",
+    "shows all records, and rewrites only its own": WARM_UP + "a read 4 | b write y 10 | a write x 20",
     "shows who was last, then writes its own name": "a read - | a write a | b write b | a read b | b write b | a write a",
     "both find the file empty, and write the same first value": "a read | b read | a write 0 | b write 0",
+    "both find the file empty, and write their names": "a read | b read | a write a | b write b",
     "all nodes write the first value": "a write 0 | b write 0 | a read 0; a write 1 | b read 1; b write 2",
 }
 
 
 @pytest.mark.parametrize("script", LOST.values(), ids=LOST)
 def test_a_node_that_overwrites_what_it_has_not_read_loses_an_update(script):
-    assert isinstance(Transcript().play(script), LostUpdate)
+    assert isinstance(Transcript().play(script), Update)
 
 
 @pytest.mark.parametrize("script", CORRECT.values(), ids=CORRECT)
@@ -199,21 +315,10 @@ def test_correct_programs_that_come_close_to_a_lost_update_pass(script):
 
 
 @pytest.mark.parametrize(
-    ("received", "is_lost"),
-    [pytest.param({"5", "17"}, False, id="the token has the value"), pytest.param({"17"}, True, id="it has only a clock")],
-)
-def test_a_node_that_has_got_the_missed_value_in_a_message_loses_no_update(received, is_lost):
-    run = Transcript()
-    run.play(WARM_UP + "a read 2 | b read 2; b write 5")
-    run.received = frozenset(received)
-    assert isinstance(run.play("a write 6"), LostUpdate) is is_lost
-
-
-@pytest.mark.parametrize(
     ("script", "counts"),
     [
-        pytest.param(WARM_UP + "a empty; a write 9 | b write 8", {"a": 1, "b": 1}, id="each node keeps its own copy"),
-        pytest.param(WARM_UP + "a read 2; a write 3 | a write 4", {}, id="each node reads the last write of the other"),
+        pytest.param(WARM_UP + "b empty; b write 9 | a write 8", {"a": 1, "b": 1}, id="each node keeps its own copy"),
+        pytest.param(WARM_UP + "a read 4; a write 5 | a write 6", {}, id="each node reads the last write of the other"),
         pytest.param("a append 1 | b append 2 | a write 3 1", {"a": 1}, id="a node has found the end outside the lock"),
         pytest.param("a append 1 | b append 2 | a append 3", {}, id="the nodes append"),
     ],

@@ -62,7 +62,12 @@ RUNS = {
     "rounds without a lease": (ROUNDS, {"tested_writes": 0, "gaps": ["Not the writes."]}, "no-mistake", "not the writes"),
     "two writers": (LOCK, {"two_writers": "a and b", "tested": 1}, "possible-mistake", "flock"),
     "two traced writers": (LOCK, {"two_writers": "a and b", "is_traced": True}, "possible-mistake", "outside their turn"),
-    "a lost update": (OWN, {"two_writers": "a and b", "is_lost_update": True}, "possible-mistake", "what it had read"),
+    "a lost update": (
+        OWN,
+        {"two_writers": "a and b", "is_lost_update": True},
+        "possible-mistake",
+        "they have to read within their turn",
+    ),
     "a coordinator writes all rounds": (ROUNDS, {"tested_writers": 1}, "no-mistake", "no two writers could be compared"),
     "a server writes a file of its own": (OWN, {"tested_writers": 1}, "not-tested", "no two writers could be compared"),
     "two nodes write a file of their own": (OWN, {"tested_writers": 2}, "no-mistake", "in 20 tested writes of 2 nodes"),
