@@ -19,7 +19,8 @@ from votesync_cli.commands import completions
 from votesync_cli.commands.options import parse_duration_option
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.chaos import DEFAULT_SECONDS, ChaosSettings, run_chaos
+from votesync_cli.operations.chaos import run_chaos
+from votesync_cli.operations.chaos_setup import DEFAULT_SECONDS, ChaosSettings
 from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult, PagePart, Table, plural
 
