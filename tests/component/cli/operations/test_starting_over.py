@@ -8,6 +8,7 @@ import signal
 import sqlite3
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
 import yaml
@@ -199,6 +200,19 @@ def test_the_old_data_is_in_its_place_after_a_failure_of_the_engine(lab, monkeyp
         start_over()
     assert lab.project.output.read_bytes() == OLD
     assert progress[-1] == "The old services stay removed."
+
+
+def test_the_old_file_stays_aside_if_the_data_on_other_hosts_may_be_gone(lab):
+    def fail(*_):
+        raise EnvironmentFault("A host has failed.", "")
+
+    old = OldCluster()
+    swarm = SimpleNamespace(hosts=SimpleNamespace(discard_remote_data=fail))
+    with pytest.raises(EnvironmentFault):
+        old.move_data_aside(swarm, lab.project, removal.plan_fresh_start(lab.project))
+    old.move_data_back()
+    assert old.old_file.read_bytes() == OLD
+    assert old.describe_remains()[-1] == "The nodes' old data is not moved back on their hosts."
 
 
 def test_a_file_with_another_name_gets_that_name_back(lab, tmp_path):
