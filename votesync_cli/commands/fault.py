@@ -6,7 +6,6 @@ fault itself when its time is over.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Annotated
 
 import typer
@@ -38,19 +37,13 @@ KindsArgument = Annotated[
     list[str] | None,
     typer.Argument(metavar="[FAULT]...", help="Heal only these.", autocompletion=completions.from_choices(*FAULT_KINDS)),
 ]
-
-
-@dataclass(frozen=True, slots=True)
-class FaultOptions:
-    """The duration of a fault (None: until it is healed), and the seed of its random choices."""
-
-    seconds: Annotated[
-        float | None,
-        typer.Option("--for", metavar="DURATION", parser=parse_duration_option, help="Heal the fault after this time."),
-    ] = None
-    seed: Annotated[
-        int | None, typer.Option("--seed", metavar="N", min=0, max=2**63 - 1, help="Repeat the same random choices.")
-    ] = None
+ForOption = Annotated[
+    float | None,
+    typer.Option("--for", metavar="DURATION", parser=parse_duration_option, help="Heal the fault after this time."),
+]
+SeedOption = Annotated[
+    int | None, typer.Option("--seed", metavar="N", min=0, max=2**63 - 1, help="Repeat the same random choices.")
+]
 
 
 def _format_arguments(kind: FaultKind) -> str:
@@ -71,12 +64,14 @@ def _format_arguments(kind: FaultKind) -> str:
 def _add_command(kind: FaultKind) -> None:
     """Add the subcommand that injects a kind of fault."""
 
-    def inject_lasting_fault(global_options: GlobalOptions, options: FaultOptions, words: list[str] | None = None) -> FaultDone:
+    def inject_lasting_fault(
+        global_options: GlobalOptions, seconds: ForOption = None, seed: SeedOption = None, words: list[str] | None = None
+    ) -> FaultDone:
         warn_of_project_above(global_options)
-        return start_fault(global_options, [kind.name, *(words or ())], options.seconds, options.seed)
+        return start_fault(global_options, [kind.name, *(words or ())], seconds, seed)
 
     def inject_instant_fault(global_options: GlobalOptions, words: list[str] | None = None) -> FaultDone:
-        return inject_lasting_fault(global_options, FaultOptions(), words)
+        return inject_lasting_fault(global_options, words=words)
 
     command = inject_instant_fault if kind.is_instant else inject_lasting_fault
     argument = typer.Argument(metavar=_format_arguments(kind), autocompletion=completions.nodes)

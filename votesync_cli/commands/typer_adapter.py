@@ -1,8 +1,8 @@
 """Turns functions into commands: Typer parses their options, their results are printed, and errors become exit codes.
 
 A command is a function whose first parameter is `global_options`. Global options may come before or after
-the command's name. The other parameters are the command's own options. Options that several commands share can be
-fields of a dataclass.
+the command's name. The other parameters are the command's own options. A parameter whose type has a method
+`parameters`, such as `ClusterOptions`, stands for a group of options.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ import tempfile
 import traceback
 from collections.abc import Callable, Iterable, Iterator
 from copy import copy
-from dataclasses import fields, is_dataclass
+from dataclasses import fields
 from itertools import takewhile
 from typing import Any
 
@@ -213,13 +213,13 @@ def _with_global_options(own: list[Any], ctx: Any) -> list[Any]:
 
 
 def _as_callback(function: CommandFunction) -> Callable[..., None]:
-    """Wrap a command's function for Typer: its first parameter becomes a context, and each field of a dataclass an option."""
+    """Wrap a command's function for Typer: its first parameter becomes a context, and each member of a group an option."""
     _, *own = inspect.signature(function, eval_str=True).parameters.values()
-    groups = {parameter.name: _group_options(parameter.annotation) for parameter in own}
+    groups = {each.name: list(each.annotation.parameters()) for each in own if hasattr(each.annotation, "parameters")}
 
     def call(ctx: typer.Context, **values: Any) -> None:
         for group in own:
-            if members := groups[group.name]:
+            if members := groups.get(group.name):
                 values[group.name] = group.annotation(**{member.name: values.pop(member.name) for member in members})
         with advise_for(ctx.obj.project_flags):
             raise typer.Exit(_run(function, ctx.obj, values))
@@ -228,18 +228,9 @@ def _as_callback(function: CommandFunction) -> Callable[..., None]:
     call.__doc__ = text.replace("Examples:", "\b\nExamples:")  # \b: Click keeps these lines as they are
     options = [inspect.Parameter("ctx", inspect.Parameter.KEYWORD_ONLY, annotation=typer.Context)]
     for parameter in own:
-        options += [option.replace(kind=option.KEYWORD_ONLY) for option in groups[parameter.name] or [parameter]]
+        options += [option.replace(kind=option.KEYWORD_ONLY) for option in groups.get(parameter.name, [parameter])]
     call.__signature__ = inspect.Signature(options)  # type: ignore[attr-defined]  # what `inspect.signature` looks for first
     return call
-
-
-def _group_options(annotation: Any) -> list[inspect.Parameter]:
-    """Return the options of a group, which is a dataclass or has a `parameters` method. Any other type has none."""
-    if hasattr(annotation, "parameters"):
-        return list(annotation.parameters())
-    if isinstance(annotation, type) and is_dataclass(annotation):
-        return list(inspect.signature(annotation, eval_str=True).parameters.values())
-    return []
 
 
 def _run(function: CommandFunction, global_options: GlobalOptions, own: dict[str, Any]) -> int:
