@@ -45,13 +45,14 @@ class FaultKind(NamedTuple):
     is_instant: bool = False
 
 
-def _declare_message_fault(name: str, verb: str, example: str, with_transport: str) -> FaultKind:
+def _declare_message_fault(name: str, verb: str, example: str, tcp_never: str, with_transport: str) -> FaultKind:
     """Return a kind of fault that hits a share of the messages."""
     return FaultKind(
         name,
         f"{verb} a share of the messages. Default: 10% on every link.\n\n"
-        "Between nodes of your own, this also hits single lines within a TCP connection, which a real network never does.\n"
-        f"Add the word transport to {with_transport}.",
+        "If nodes of your own send each other datagrams, or lines of text over TCP, each datagram or line is one message.\n"
+        f"But real TCP never {tcp_never} a single line. To get only what a real network does, add the word transport.\n"
+        f"{with_transport}",
         (example,),
         Amount("%", 0, 100, "a percentage between 0 and 100, such as 10%", chaos_choices=(2, 10, 30, 60), default=10.0),
         hits_messages=True,
@@ -90,9 +91,13 @@ _DECLARATIONS = (
         ("1 5Mbit", "1:3 200kbit --for 30s"),
         Amount("Mbit/s", 0.01, 10_000, "a rate such as 5Mbit, between 10kbit and 10Gbit", chaos_choices=(0.1, 0.5, 2, 10)),
     ),
-    _declare_message_fault("drop", "Drop", "1 10%", "reset connections instead"),
-    _declare_message_fault("dup", "Duplicate", "10%", "leave TCP connections alone"),
-    _declare_message_fault("reorder", "Reorder", "0,1 30%", "let one connection overtake another instead"),
+    _declare_message_fault("drop", "Drop", "1 10%", "loses", "The fault then resets TCP connections instead."),
+    _declare_message_fault(
+        "dup", "Duplicate", "10%", "repeats", "The fault then duplicates only datagrams, and has no effect on TCP."
+    ),
+    _declare_message_fault(
+        "reorder", "Reorder", "0,1 30%", "reorders", "The fault then lets one TCP connection overtake another instead."
+    ),
     FaultKind(
         "skew",
         "Shift the clocks of nodes.",

@@ -70,7 +70,8 @@ def backup(global_options: GlobalOptions, target: TargetArgument = ".") -> Comma
 def restore(global_options: GlobalOptions, archive: ArchiveArgument, dry_run: DryRunOption = False) -> CommandResult:
     """Check a backup, and prepare its project in the current directory, which has to be empty.
 
-    `votesync up` then starts it, on the engine of the backup or the one that --engine names here. See docs/guides/backup.md.
+    `votesync up` then starts it, on the engine that the saved cluster used. For another engine, give --engine to `restore`.
+    See docs/guides/backup.md.
 
     Examples:
       votesync restore ../monday.tar.gz --dry-run    only check the archive

@@ -87,8 +87,10 @@ def send(
 ) -> Iterator[CommandResult]:
     """Append lines to the shared file and wait until they are written. The exit code is 1 if any line is not acknowledged.
 
-    Where there is no project, $VOTESYNC names the cluster. After Ctrl-C, SIGTERM or SIGHUP, it stops reading its input, but
-    still sends the lines that it has already read.
+    To send from outside a project, set $VOTESYNC to the project's directory, its compose file, an access file, or the nodes'
+    addresses (HOST:PORT,HOST:PORT). Inside a project, the variable is ignored.
+
+    After Ctrl-C, SIGTERM or SIGHUP, `send` stops reading its input, but still sends the lines that it has already read.
 
     With --session, --number and --time, you can repeat a command safely: lines that are already in the file are not written
     again.
