@@ -69,7 +69,11 @@ COMMAND_VARIABLES = {
 NODE_VARIABLES = {
     "ID": ("required", "the node's number"),
     "PEERS": ("required", "[the nodes that the cluster began with](limits.md#members), each with its address for other nodes"),
-    "FRESH_PEERS": ("", "after a resize: the nodes with which [a new cluster](limits.md#members) begins, instead of `PEERS`"),
+    "FRESH_PEERS": (
+        "",
+        "all current nodes, if you have added or removed some. The nodes use this list instead of `PEERS` only if they "
+        "[start without any data](limits.md#members), as in a new clone of the project",
+    ),
     "ADDRESSES": ("", "the members' current addresses, if they differ from those in the log"),
     "LOCAL_ENGINE_DIR": (
         "",

@@ -90,8 +90,8 @@ class ClusterSpec(Tunables):
     rate: float | None = _option(
         None,
         "--rate R",
-        "Messages per second of each demo client, or 0 for no limit. Without --rate, the limit lasts only until you run "
-        "`votesync wait`, and there is none if you give --messages or --in-flight; default: 1",
+        "Messages per second of each demo client, or 0 for no limit. The default limit lasts only until you run "
+        "`votesync wait`. If you give --messages or --in-flight without --rate, there is no limit; default: 1",
     )
     in_flight: int = _option(1, "--in-flight N", "Unacknowledged messages per demo client", client_variable="IN_FLIGHT")
     base_image: str = _option(
