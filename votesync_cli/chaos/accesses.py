@@ -28,6 +28,7 @@ class Done(NamedTuple):
     """A call has returned. Its `operation` is None if it has failed, or has turned out neither to read nor to write.
 
     It has used `size` bytes from `start` on, or None for the whole rest of the file. `text` is their beginning.
+    `file_size` and `file_text` are the size and the beginning of the whole file after the call.
     """
 
     call: int
@@ -37,6 +38,8 @@ class Done(NamedTuple):
     start: int = 0
     size: int | None = None
     text: bytes = b""
+    file_size: int = 0
+    file_text: bytes = b""
 
     def overwrites(self, other: Done) -> bool:
         """Return whether this change replaces bytes of an earlier one."""
@@ -62,21 +65,17 @@ class Observer(Protocol):
 
 
 class Update(NamedTuple):
-    """A node has made a `read`, and then a `write` at the same offset, which has `replaced` the last write of any node.
+    """A node has made a `read`, and then a `write`. `own_previous` is its write before that.
 
-    `own_previous` is the node's own write before it. `held` has the last held write of each node at that time.
+    `latest` is the last write that another node has made in between, or else the read, so it shows what the file really had.
+    `held` has the last held write of each node at that time.
     """
 
     read: Done
-    replaced: Done | None
+    latest: Done
     own_previous: Done | None
     write: Done
     held: tuple[Arrived, ...]
-
-    @property
-    def is_outdated(self) -> bool:
-        """Whether another node has written since the read."""
-        return self.replaced is not None and self.replaced.at > self.read.at
 
 
 class AccessHistory:
@@ -143,8 +142,7 @@ class AccessHistory:
 
     def _note_update(self, write: Done) -> None:
         read = self._reads.pop(write.node, None)
-        if read and read.start == write.start:
-            earlier = (self._last_write, self._own_writes.get(write.node))
-            replaced, own_previous = (each if each and each.start == write.start else None for each in earlier)
-            self.updates.append(Update(read, replaced, own_previous, write, tuple(self.last_held.values())))
+        if read:
+            latest = self._last_write if self._last_write and self._last_write.at > read.at else read
+            self.updates.append(Update(read, latest, self._own_writes.get(write.node), write, tuple(self.last_held.values())))
         self._last_write = self._own_writes[write.node] = write

@@ -25,10 +25,10 @@ def find_lost_update(updates: Sequence[Update]) -> Update | None:
     for place in range(max((len(_list_numbers(update.write)) for update in updates), default=0)):
         if (
             _follows_from(lambda update: update.read, updates, place)
-            and not _follows_from(lambda update: update.replaced, updates, place)
+            and not _follows_from(lambda update: update.latest, updates, place)
             and not _follows_from(lambda update: update.own_previous, updates, place)
         ):
-            return next((update for update in reversed(updates) if _subtract(update.replaced, update.read, place)), None)
+            return next((update for update in reversed(updates) if _subtract(update.latest, update.read, place)), None)
     return None
 
 
@@ -52,7 +52,7 @@ def _subtract(first: Done | None, second: Done | None, place: int) -> float | No
 
 
 def _list_numbers(access: Done | None) -> list[float]:
-    """Return the size of what was read or written, which is all that changes in a growing list, and the numbers in its text."""
-    if access is None or not access.size:
+    """Return the file's size after a call, which is all that changes in a growing list, and the numbers at its beginning."""
+    if access is None or not access.file_size:
         return []
-    return [access.size, *map(float, _NUMBER.findall(access.text))]
+    return [access.file_size, *map(float, _NUMBER.findall(access.file_text))]

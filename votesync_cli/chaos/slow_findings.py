@@ -33,7 +33,7 @@ class _Step(NamedTuple):
 def list_involved_nodes(finding: TwoWriters | Update) -> tuple[str, str]:
     """Return the two nodes of a finding."""
     if isinstance(finding, Update):
-        return finding.write.node, (finding.replaced or finding.write).node
+        return finding.write.node, finding.latest.node
     return finding.first.node, finding.second.node
 
 
@@ -62,7 +62,7 @@ def list_last_steps(
     nodes = list_involved_nodes(finding)
     if isinstance(finding, Update):
         found_at = finding.write.at
-        accesses = [finding.read, finding.replaced, finding.write]
+        accesses = [finding.read, finding.latest, finding.write]
         steps = [_Step(write.at, write.node, _HELD) for write in finding.held if write.node in nodes]
     else:
         found_at = finding.second.at
@@ -76,7 +76,7 @@ def list_last_steps(
         steps += [
             _Step(at, node, f"prints: {printable_text(text.encode())}", is_printed=True) for at, text in lines[-_QUOTED_LINES:]
         ]
-    steps += [_Step(access.at, access.node, _describe_access(access)) for access in accesses if access]
+    steps += [_Step(access.at, access.node, _describe_access(access)) for access in accesses]
     steps.sort(key=lambda step: (step.at, not step.is_printed))
     began = next(step.at for step in steps if step.at)  # an engine may not know when a line was printed
     return [(f"{max(0.0, step.at - began):.3f} s  {names.get(step.node, step.node)}", step.text) for step in steps]
@@ -93,11 +93,10 @@ def describe_blind_writes(history: AccessHistory, names: Mapping[str, str]) -> s
     text = (
         f"But {nodes} overwrote another node's write without reading it first ({plural(history.blind_writes.total(), 'time')})"
     )
-    outdated = [update for update in history.updates if update.is_outdated]
-    if outdated and (replaced := outdated[-1].replaced):
-        reader, other = (names.get(node, node) for node in list_involved_nodes(outdated[-1]))
-        text += f'. For example, {reader} read "{_quote(outdated[-1].read)}", {other} wrote "{_quote(replaced)}"'
-        text += f', and {reader} then wrote "{_quote(outdated[-1].write)}"'
+    if update := next((each for each in reversed(history.updates) if each.latest is not each.read), None):
+        reader, other = (names.get(node, node) for node in list_involved_nodes(update))
+        text += f'. For example, {reader} read "{_quote(update.read)}", {other} wrote "{_quote(update.latest)}"'
+        text += f', and {reader} then wrote "{_quote(update.write)}"'
     doubt = "The test cannot tell whether updates were lost. They were, if a node computes what it writes from an old value"
     return f"{text}. {doubt}."
 

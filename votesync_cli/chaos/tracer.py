@@ -50,7 +50,7 @@ class Tracer:
             if line.pop("event") == "arrived":
                 events.append(Arrived(**line))
             else:
-                line["text"] = line.get("text", "").encode("latin-1")
+                line |= {key: line[key].encode("latin-1") for key in ("text", "file_text") if key in line}
                 events.append(Done(**line))
         return events
 

@@ -371,11 +371,12 @@ class Tracer:
             return
         self._readers = self._readers | {call["node"]} if operation == "read" else set()
         with contextlib.suppress(OSError):  # the call may have removed the file
+            file_size = self._file.lstat().st_size
             if operation == "append":
-                call["start"] = max(0, self._file.stat().st_size - result)
-            if operation == "replace":
-                size = self._file.lstat().st_size
-            text = read_beginning(self._file, call["start"], self._quoted_bytes)[:size]
+                call["start"] = max(0, file_size - result)
+            text = read_beginning(self._file, call["start"], self._quoted_bytes)
+            text = text if operation == "read" else text[:size]  # a shell reads a line byte by byte
+            call |= {"file_size": file_size, "file_text": read_beginning(self._file, 0, self._quoted_bytes).decode("latin-1")}
         send_line(event="done", at=time.time(), size=size, text=text.decode("latin-1"), **call)
 
 

@@ -22,7 +22,7 @@ class Transcript:
     def __init__(self, *, starts_nodes=True, seconds=600):
         self.test = SlowTest(["a", "b", "c"], SlowPlan(3, draw_delays(1, 3), starts_nodes), seconds)
         self.now = 100.0
-        self.size = 0
+        self.content = ""
         self.progress = Progress()
         self.numbers = itertools.count(1)
         self.actions = []
@@ -48,12 +48,16 @@ class Transcript:
             assert not self.test.is_over
             self.wait(0.01)
         self.now += 0.001
-        start = self.size if call.operation == "append" else start
-        size = len(text) if call.operation in ("read", "write", "append", "replace") else None
+        start = len(self.content) if call.operation == "append" else start
+        size = len(text) if call.operation in ("read", "write", "append") else None
+        if call.operation in ("write", "append"):
+            self.content = self.content[:start].ljust(start) + text + self.content[start + len(text) :]
+        elif call.operation != "read" or not self.content:  # the first read shows what the file had before the test
+            self.content = text
         if call.operation != "read":
-            self.size = start + len(text)
             self.progress = self.progress._replace(changed_at=self.now)
-        return self.send(Done(call.call, call.node, call.operation, self.now, start, size, text.encode()))
+        file = len(self.content), self.content.encode()
+        return self.send(Done(call.call, call.node, call.operation, self.now, start, size, text.encode(), *file))
 
     def play(self, script):
         """Make the calls of `NODE OPERATION [TEXT [OFFSET]]; …`, one after the other. `|` separates turns."""
@@ -264,7 +268,7 @@ SCHEDULES = [
 def test_nodes_lose_updates_if_they_compute_from_a_read_before_their_turn(first, compute, schedule):
     lost = run_program(compute, reads_early=True, first=first, **schedule).finding
     assert isinstance(lost, Update)
-    assert lost.replaced.text != lost.read.text
+    assert lost.latest.text != lost.read.text
     assert run_program(compute, reads_early=False, first=first, **schedule).finding is None
 
 
@@ -300,6 +304,12 @@ CORRECT = {
     "shows who was last, then writes its own name": "a read - | a write a | b write b | a read b | b write b | a write a",
     "both find the file empty, and write the same first value": "a read | b read | a write 0 | b write 0",
     "both find the file empty, and write their names": "a read | b read | a write a | b write b",
+    "the first node writes a header, and all rewrite its first field": (
+        "a write 10,header; a read 10,header; a write 11 | b read 11,header; b write 12 | a read 12,header; a write 13"
+    ),
+    "the same with a status, which they display outside the lock": (
+        "a write a,header; a read a,header; a write a; a read a,header | b read a,header; b write b | a write a"
+    ),
     "all nodes write the first value": "a write 0 | b write 0 | a read 0; a write 1 | b read 1; b write 2",
 }
 
