@@ -34,9 +34,7 @@ _MAX_SPARE_SHARE = 0.01  # of the free disk space, after the command that has ma
 def keep_file(project: ComposeProject) -> Path:
     """Return a copy of the project's file as it is now. Raises: EnvironmentFault, OSError."""
     spare = project.paths.locate_spare_copy(project.name)
-    recorded = [run.path / OUTPUT_FILE for run in reversed(store.project_runs(project)) if run.state == "kept"]
-    copies = (*recorded, *project.paths.kept.glob("output-*.txt"), spare)
-    existing = next((copy for copy in copies if _is_same(copy, project.output)), None)
+    existing = find_lasting_copy(project) or (spare if _is_same(spare, project.output) else None)
     if existing != spare:
         release_spare_copy(project)
     if existing is not None:
@@ -51,6 +49,13 @@ def keep_file(project: ComposeProject) -> Path:
         with ignore_refusal():
             draft.chmod(_choose_mode(project.output.stat(), draft.stat()))
     return spare
+
+
+def find_lasting_copy(project: ComposeProject) -> Path | None:
+    """Return a copy of the project's file as it is now, from a recorded run or from an earlier start. Raises: OSError."""
+    recorded = [run.path / OUTPUT_FILE for run in reversed(store.project_runs(project)) if run.state == "kept"]
+    copies = (*recorded, *project.paths.kept.glob("output-*.txt"))
+    return next((copy for copy in copies if _is_same(copy, project.output)), None)
 
 
 def _require_room(project: ComposeProject) -> None:

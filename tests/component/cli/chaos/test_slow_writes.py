@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import re
 import shutil
 import subprocess
 import sys
@@ -146,12 +147,14 @@ def test_a_file_that_is_empty_after_the_stop_is_named_with_the_copy_of_its_conte
     node = (tmp_path / "node.py").read_text("utf-8")
     (tmp_path / "node.py").write_text(node.replace("write_message(count)", "OUTPUT.write_bytes(b'')"), "utf-8")
     (tmp_path / "shared_data").mkdir()
-    (tmp_path / "shared_data/output.txt").write_text("100\n", "utf-8")
-    said = votesync(
-        tmp_path, "chaos", "--kinds", "slow", "--for", "0.1s", "--drain", "0.1s", "--engine", "local", code=3
-    ).stderr
-    assert "output.txt is empty now." in said
-    assert [copy.read_text("utf-8") for copy in (tmp_path / ".votesync/kept").iterdir()] == ["100\n"]
+    for _ in range(2):  # the second test finds a copy that exists already
+        (tmp_path / "shared_data/output.txt").write_text("100\n", "utf-8")
+        options = ["--for", "0.1s", "--drain", "0.1s", "--engine", "local"]
+        said = votesync(tmp_path, "chaos", "--kinds", "slow", *options, code=3).stderr
+        assert "output.txt is empty now." in said
+        copy = re.search(r"The old file is in (\S+\.txt)", said)[1]
+        assert (tmp_path / copy).read_text("utf-8") == "100\n"
+    assert len(list((tmp_path / ".votesync/kept").iterdir())) == 1
 
 
 FEW_WRITES = """
