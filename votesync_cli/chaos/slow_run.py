@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import math
 import threading
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -73,6 +74,7 @@ class SlowRun(ChaosRun):
     _listed_at: float = 0.0
     _checked_signs: set[str] = field(default_factory=set)
     _written_at: dict[str, float] = field(default_factory=dict)  # by service
+    _first_written_at: dict[str, float] = field(default_factory=dict)  # by service, on the clock of the engine's machine
 
     def __post_init__(self) -> None:
         ChaosRun.__post_init__(self)
@@ -189,6 +191,7 @@ class SlowRun(ChaosRun):
             is_traced=not self._lease,
             is_lost_update=isinstance(test.finding, Update),
             has_started_nodes=self.starts_nodes,
+            has_restarted_writer=self._has_restarted_writer(),
         )
 
     # --- the loop ---
@@ -248,7 +251,9 @@ class SlowRun(ChaosRun):
 
     def _handle_event(self, event: Arrived | Done | Progress) -> None:
         if isinstance(event, Done) and event.operation not in (None, "read"):
-            self._written_at[event.node.partition("#")[0]] = self.read_time()
+            service = event.node.partition("#")[0]
+            self._written_at[service] = self.read_time()
+            self._first_written_at.setdefault(service, event.at)
             self.print_news()
             self.growth.note_size(None, self.read_time())  # a rewritten value may look as before
         for action in self._test.handle_event(self.read_time(), event):
@@ -373,6 +378,11 @@ class SlowRun(ChaosRun):
             return "writing"
         may_hang = self.project.declared_file or list_known_clients(self.project.repeatable_clients)
         return "stalled" if may_hang and not (self.have_clients_ended or self.have_nodes_ended) else "finished"
+
+    def _has_restarted_writer(self) -> bool:
+        """Return whether the `restart` policy has started a node again that had already written during the test."""
+        restarted = [each for each in self.engine.observe(self.project) if each.restarts]
+        return any((each.started_at or 0) > self._first_written_at.get(each.service, math.inf) for each in restarted)
 
     def _count_tested_faults(self) -> int:
         return max(super()._count_tested_faults(), self._test.tested.total())

@@ -95,6 +95,7 @@ def test_each_way_to_use_the_file_is_seen_and_no_other_file(make_project):
     directory = make_project(WAITING_NODE)
     steps = [
         ("open('value').read()", [("read", 0, b"100")]),
+        ("os.truncate('value', 3); os.read(os.open('value', os.O_RDONLY), 1)", [("resize", 3, b""), ("read", 0, b"100")]),
         ("os.write(os.open('/data/value', os.O_WRONLY | os.O_APPEND), b'1')", [("append", 3, b"1")]),
         ("os.pwrite(os.open('value', os.O_WRONLY), b'22', 1)", [("write", 1, b"22")]),
         ("os.writev(os.open('value', os.O_WRONLY), [b'3', b'3'])", [("write", 0, b"33")]),
@@ -177,6 +178,31 @@ def test_a_bank_is_tested_with_its_balance_and_stopped_afterwards(make_project):
     assert run_slow_test(directory, 0)["outcome"] == "no-mistake"
     assert (directory / "data/value").read_text("utf-8") == "200"
     assert not docker("ps", "--all", "--quiet", "--filter", f"name={directory.name}-[ab]-").strip()
+
+
+def test_a_node_that_crashes_after_a_write_is_a_finding_although_it_is_started_again(make_project):
+    crash = "    if turn == 1 and not os.path.exists('/tmp/crashed'):\n        open('/tmp/crashed', 'w')\n        {}['key']\n"
+    directory = make_project(BANK + crash, STYLE="correct")
+    compose = json.loads((directory / "compose.yml").read_text("utf-8"))
+    for service in compose["services"].values():
+        service["restart"] = "on-failure"
+    (directory / "compose.yml").write_text(json.dumps(compose), "utf-8")
+    assert "started again by the `restart` policy (KeyError: 'key')" in run_slow_test(directory, 3)["outcome_sentence"]
+
+
+@pytest.mark.parametrize(
+    ("text", "is_mentioned"),
+    [
+        pytest.param("110", True, id="a value"),
+        pytest.param("Container 0 \nMensagem: client 0 time: 1 - message: 1\n", False, id="the assignment's format"),
+    ],
+)
+def test_a_node_that_reads_the_file_which_fresh_has_emptied_may_need_its_old_content(make_project, text, is_mentioned):
+    program = "while 'TracerPid:\\t0' in open('/proc/self/status').read(): pass\n"
+    program += f"open('/data/value').read(); open('/data/value', 'a').write({text!r})"
+    directory = make_project(program, STYLE="both nodes run it")
+    said = votesync(directory, "chaos", "--kinds", "slow", "--fresh", "--for", "600s", code=None).stderr
+    assert ("A node read data/value while it was still empty. Its old content is in" in said) is is_mentioned
 
 
 def test_a_bank_that_reads_before_its_lock_loses_an_update(make_project):

@@ -208,7 +208,14 @@ def test_a_restart_policy_neither_hides_an_error_nor_repeats_it(lab, name):
     assert take_news(63) == ""
 
 
-@pytest.mark.parametrize(("lines", "answer"), [(TRACEBACK, "probably not"), (["done"], "yes")], ids=["an error", "none"])
+@pytest.mark.parametrize(
+    ("lines", "answer"),
+    [
+        pytest.param([TRACEBACK[0], f"{TRACEBACK[1]}, in <module>", TRACEBACK[2]], "probably not", id="an uncaught error"),
+        pytest.param(["Error: peer not ready, retrying", "done"], "yes", id="a handled error"),
+        pytest.param(["done"], "yes", id="none"),
+    ],
+)
 def test_a_node_that_was_started_again_after_an_error_is_named_in_the_first_answer(lab, lines, answer):
     lab.write(ROUNDS)
     end(lab, "client0", 100, code=0)
@@ -218,7 +225,7 @@ def test_a_node_that_was_started_again_after_an_error_is_named_in_the_first_answ
     printed = votesync(lab.project.directory, "verify", "--json", quotes_errors=True).stdout
     running = json.loads(printed.splitlines()[-1])["answers"][0]
     assert running["answer"] == answer
-    assert ("NameError" in running["evidence"]) == (lines is TRACEBACK)
+    assert ("NameError" in running["evidence"]) == (answer != "yes")
 
 
 def test_a_stop_does_not_read_like_a_failure(lab):
