@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -198,10 +199,18 @@ def test_a_node_that_crashes_after_a_write_is_a_finding_although_it_is_started_a
     ],
 )
 def test_a_node_that_reads_the_file_which_fresh_has_emptied_may_need_its_old_content(make_project, text, is_mentioned):
-    program = "while 'TracerPid:\\t0' in open('/proc/self/status').read(): pass\n"
-    program += f"open('/data/value').read(); open('/data/value', 'a').write({text!r})"
-    directory = make_project(program, STYLE="both nodes run it")
-    said = votesync(directory, "chaos", "--kinds", "slow", "--fresh", "--for", "600s", code=None).stderr
+    def let_nodes_begin():
+        until(
+            lambda: len(tracers := list_tracers(directory.name)) == 4 and all(tracers), "both nodes and their inits are traced"
+        )
+        (directory / "data/next").write_text(f"open('value').read(); open('value', 'a').write({text!r}); exit()", "utf-8")
+        (directory / "data/next").rename(directory / "data/do")
+
+    directory = make_project(WAITING_NODE, STYLE="both nodes run it")
+    with ThreadPoolExecutor(1) as pool:
+        beginning = pool.submit(let_nodes_begin)
+        said = votesync(directory, "chaos", "--kinds", "slow", "--fresh", "--for", "120s", code=None).stderr
+    beginning.result()
     assert ("A node read data/value while it was still empty. Its old content is in" in said) is is_mentioned
 
 
