@@ -59,6 +59,11 @@ class PrintedError:
         return self.message.startswith(_HARMLESS_ERRORS)
 
     @property
+    def may_be_fatal(self) -> bool:
+        """Whether it looks like an error that ends a program or a thread, and not like one that was only printed."""
+        return self.is_uncaught or self.has_top_frame
+
+    @property
     def is_unusual(self) -> bool:
         """Whether it has ended a thread or a task, and correct programs do not print it."""
         return self.is_uncaught and not self.is_harmless

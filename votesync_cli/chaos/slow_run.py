@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import math
 import threading
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -31,6 +30,7 @@ from votesync_cli.cluster.project.services import Service
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.evidence.reading.stall import STALL_SECONDS
+from votesync_cli.printed_errors import find_error
 from votesync_cli.progress import print_note
 from votesync_cli.result import PagePart
 from votesync_cli.system import treat_termination_as_interrupt
@@ -74,7 +74,6 @@ class SlowRun(ChaosRun):
     _listed_at: float = 0.0
     _checked_signs: set[str] = field(default_factory=set)
     _written_at: dict[str, float] = field(default_factory=dict)  # by service
-    _first_written_at: dict[str, float] = field(default_factory=dict)  # by service, on the clock of the engine's machine
 
     def __post_init__(self) -> None:
         ChaosRun.__post_init__(self)
@@ -191,7 +190,7 @@ class SlowRun(ChaosRun):
             is_traced=not self._lease,
             is_lost_update=isinstance(test.finding, Update),
             has_started_nodes=self.starts_nodes,
-            has_restarted_writer=self._has_restarted_writer(),
+            has_crashed_writer=not self._lease and self._has_crashed_writer(),
         )
 
     # --- the loop ---
@@ -251,9 +250,7 @@ class SlowRun(ChaosRun):
 
     def _handle_event(self, event: Arrived | Done | Progress) -> None:
         if isinstance(event, Done) and event.operation not in (None, "read"):
-            service = event.node.partition("#")[0]
-            self._written_at[service] = self.read_time()
-            self._first_written_at.setdefault(service, event.at)
+            self._written_at[event.node.partition("#")[0]] = self.read_time()
             self.print_news()
             self.growth.note_size(None, self.read_time())  # a rewritten value may look as before
         for action in self._test.handle_event(self.read_time(), event):
@@ -379,10 +376,15 @@ class SlowRun(ChaosRun):
         may_hang = self.project.declared_file or list_known_clients(self.project.repeatable_clients)
         return "stalled" if may_hang and not (self.have_clients_ended or self.have_nodes_ended) else "finished"
 
-    def _has_restarted_writer(self) -> bool:
-        """Return whether the `restart` policy has started a node again that had already written during the test."""
-        restarted = [each for each in self.engine.observe(self.project) if each.restarts]
-        return any((each.started_at or 0) > self._first_written_at.get(each.service, math.inf) for each in restarted)
+    def _has_crashed_writer(self) -> bool:
+        """Return whether a restarted node had a fatal error after its first write. Before that, its peers may be down."""
+        restarted = {each.service for each in self.engine.observe(self.project) if each.restarts}
+        for node, written_at in self._test.history.writers.items():
+            if node.partition("#")[0] in restarted:
+                lines = [line.line for line in self._read_printed_lines(node) if line.ts > written_at]
+                if (error := find_error(lines, has_exited=True)) and error.may_be_fatal:
+                    return True
+        return False
 
     def _count_tested_faults(self) -> int:
         return max(super()._count_tested_faults(), self._test.tested.total())

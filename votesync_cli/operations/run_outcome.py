@@ -174,7 +174,7 @@ def _describe_restart_errors(run_evidence: RunEvidence) -> Iterator[str]:
     nodes = [each for each in run_evidence.services if each.role == "node" and each.restarts and not has_crashed(each)]
     for group in group_failures(find_failures(nodes, run_evidence.read_output)):
         error = group[0].error
-        if error and (error.is_uncaught or error.has_top_frame):  # a node may print another one, and later exit with 0
+        if error and error.may_be_fatal:  # a node may print another one, and later exit with 0
             restart = f"{'were' if group[1:] else 'was'} started again by the `restart` policy"
             yield f"{name_services(group)} printed an error, and {restart} ({escape_for_terminal(error.message)})"
 

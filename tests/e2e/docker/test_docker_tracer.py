@@ -40,6 +40,7 @@ for turn in range(5):
         balance.with_name("new").write_text(str(int(early or balance.read_text()) + 10))
         balance.with_name("new").replace(balance)
 """
+CRASH_ONCE = "os.path.exists('/tmp/crashed') or {}[open('/tmp/crashed', 'w') and 'key']\n"
 
 
 @pytest.fixture
@@ -181,14 +182,24 @@ def test_a_bank_is_tested_with_its_balance_and_stopped_afterwards(make_project):
     assert not docker("ps", "--all", "--quiet", "--filter", f"name={directory.name}-[ab]-").strip()
 
 
-def test_a_node_that_crashes_after_a_write_is_a_finding_although_it_is_started_again(make_project):
-    crash = "    if turn == 1 and not os.path.exists('/tmp/crashed'):\n        open('/tmp/crashed', 'w')\n        {}['key']\n"
-    directory = make_project(BANK + crash, STYLE="correct")
+@pytest.mark.parametrize(
+    ("program", "code"),
+    [
+        pytest.param(f"{BANK}    if turn == 1: {CRASH_ONCE}", 3, id="after its second write"),
+        pytest.param(
+            f"import os\nos.path.exists('/tmp/crashed') or os.truncate('/data/value', 3)\n{CRASH_ONCE}{BANK}",
+            0,
+            id="while it starts",
+        ),
+    ],
+)
+def test_a_crash_with_a_restart_is_a_finding_only_after_the_nodes_first_real_write(make_project, program, code):
+    directory = make_project(program, STYLE="correct")
     compose = json.loads((directory / "compose.yml").read_text("utf-8"))
     for service in compose["services"].values():
         service["restart"] = "on-failure"
     (directory / "compose.yml").write_text(json.dumps(compose), "utf-8")
-    assert "started again by the `restart` policy (KeyError: 'key')" in run_slow_test(directory, 3)["outcome_sentence"]
+    assert "started again by the `restart` policy (KeyError: 'key')" in run_slow_test(directory, code)["outcome_sentence"]
 
 
 @pytest.mark.parametrize(
