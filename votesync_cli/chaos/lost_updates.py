@@ -28,8 +28,16 @@ def find_lost_update(updates: Sequence[Update]) -> Update | None:
             and not _follows_from(lambda update: update.latest, updates, place)
             and not _follows_from(lambda update: update.own_previous, updates, place)
         ):
-            return next((update for update in reversed(updates) if _subtract(update.latest, update.read, place)), None)
+            dependent = {update.write.node for update in updates if _continues_another_node(update, place)}
+            outdated = [update for update in updates if _subtract(update.latest, update.read, place)]
+            if lost := [update for update in outdated if update.write.node in dependent]:
+                return lost[-1]
     return None
+
+
+def _continues_another_node(update: Update, place: int) -> bool:
+    """Return whether a node has read and written other numbers than its last one. Reading back a fixed value shows nothing."""
+    return all(_subtract(access, update.own_previous, place) for access in (update.read, update.write))
 
 
 def _follows_from(get_source: Callable[[Update], Done | None], updates: Sequence[Update], place: int) -> bool:

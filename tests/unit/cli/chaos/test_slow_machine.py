@@ -310,6 +310,10 @@ CORRECT = {
     "the same with a status, which they display outside the lock": (
         "a write a,header; a read a,header; a write a; a read a,header | b read a,header; b write b | a write a"
     ),
+    "one node refills the stock, and then shows it": (
+        "a write 9; a read 9 | b read 9; b write 8 | a write 9; a read 9 | b read 9; b write 8 | b read 8; b write 7 |"
+        "a write 9; a read 9 | b read 9; b write 8"
+    ),
     "all nodes write the first value": "a write 0 | b write 0 | a read 0; a write 1 | b read 1; b write 2",
 }
 
