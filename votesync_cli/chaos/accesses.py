@@ -85,7 +85,7 @@ class AccessHistory:
         self.recent: defaultdict[str, deque[Done]] = defaultdict(lambda: deque(maxlen=_KEPT_ACCESSES))
         self.last_held: dict[str, Arrived] = {}  # by node
         self.last_change: Done | None = None
-        self.writers: dict[str, float] = {}  # the time of each one's first write that has not just set the file up
+        self.writers: set[str] = set()
         self.has_read_before_write = False
         self.blind_writes = Counter[str]()  # by node: how often it has replaced another's write that it had not read
         self.updates: list[Update] = []
@@ -138,7 +138,7 @@ class AccessHistory:
             self.blind_writes[event.node] += 1
         self._informed = {event.node}
         if event.operation != "empty":
-            self.writers.setdefault(event.node, event.at)
+            self.writers.add(event.node)
 
     def _note_update(self, write: Done) -> None:
         read = self._reads.pop(write.node, None)

@@ -30,7 +30,6 @@ from votesync_cli.cluster.project.services import Service
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.evidence.reading.stall import STALL_SECONDS
-from votesync_cli.printed_errors import find_error
 from votesync_cli.progress import print_note
 from votesync_cli.result import PagePart
 from votesync_cli.system import treat_termination_as_interrupt
@@ -190,7 +189,6 @@ class SlowRun(ChaosRun):
             is_traced=not self._lease,
             is_lost_update=isinstance(test.finding, Update),
             has_started_nodes=self.starts_nodes,
-            has_crashed_writer=not self._lease and self._has_crashed_writer(),
         )
 
     # --- the loop ---
@@ -375,16 +373,6 @@ class SlowRun(ChaosRun):
             return "writing"
         may_hang = self.project.declared_file or list_known_clients(self.project.repeatable_clients)
         return "stalled" if may_hang and not (self.have_clients_ended or self.have_nodes_ended) else "finished"
-
-    def _has_crashed_writer(self) -> bool:
-        """Return whether a restarted node had a fatal error after its first write. Before that, its peers may be down."""
-        restarted = {each.service for each in self.engine.observe(self.project) if each.restarts}
-        for node, written_at in self._test.history.writers.items():
-            if node.partition("#")[0] in restarted:
-                lines = [line.line for line in self._read_printed_lines(node) if line.ts > written_at]
-                if (error := find_error(lines, has_exited=True)) and error.may_be_fatal:
-                    return True
-        return False
 
     def _count_tested_faults(self) -> int:
         return max(super()._count_tested_faults(), self._test.tested.total())

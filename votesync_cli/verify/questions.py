@@ -85,8 +85,8 @@ def check_running(facts: RunFacts) -> Findings:
     else:
         yield from _check_calm_end(facts)
     yield from (Finding(Reply.PROBABLY_NOT, problem, Severity.SIGN) for problem in _list_errors(facts))
-    # The error may be older than the test, or a node's way to wait for its peers. Then it leaves the exit code alone.
-    if state.restart_errors and chaos and not chaos.has_crashed_writer:
+    # The error may be older than the test, or a node's way to wait for its peers. So it leaves the exit code alone.
+    if state.restart_errors and chaos:
         yield from (Finding(Reply.NOT_TESTED, error) for error in state.restart_errors)
     elif state.restart_errors:
         yield from (Finding(Reply.PROBABLY_NOT, error, Severity.SIGN) for error in state.restart_errors)

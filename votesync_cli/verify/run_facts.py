@@ -134,7 +134,6 @@ class ChaosFacts(NamedTuple):
     is_traced: bool = False  # each read and write was seen; otherwise, a lease has shown who opened the file
     is_lost_update: bool = False  # that is what `two_writers` says
     has_started_nodes: bool = False
-    has_crashed_writer: bool = False  # a node that was restarted has printed an uncaught error after a write in this test
 
 
 class RunFacts(NamedTuple):

@@ -40,7 +40,6 @@ for turn in range(5):
         balance.with_name("new").write_text(str(int(early or balance.read_text()) + 10))
         balance.with_name("new").replace(balance)
 """
-CRASH_ONCE = "os.path.exists('/tmp/crashed') or {}[open('/tmp/crashed', 'w') and 'key']\n"
 
 
 @pytest.fixture
@@ -182,24 +181,15 @@ def test_a_bank_is_tested_with_its_balance_and_stopped_afterwards(make_project):
     assert not docker("ps", "--all", "--quiet", "--filter", f"name={directory.name}-[ab]-").strip()
 
 
-@pytest.mark.parametrize(
-    ("program", "code"),
-    [
-        pytest.param(f"{BANK}    if turn == 1: {CRASH_ONCE}", 3, id="after its second write"),
-        pytest.param(
-            f"import os\nos.path.exists('/tmp/crashed') or os.truncate('/data/value', 3)\n{CRASH_ONCE}{BANK}",
-            0,
-            id="while it starts",
-        ),
-    ],
-)
-def test_a_crash_with_a_restart_is_a_finding_only_after_the_nodes_first_real_write(make_project, program, code):
-    directory = make_project(program, STYLE="correct")
+def test_a_node_that_sets_the_file_up_and_waits_by_crashing_passes_and_its_error_is_named(make_project):
+    start = "import os; os.truncate('/data/value', 3)\n"
+    start += "if not os.path.exists('/tmp/crashed'): open('/tmp/crashed', 'w'); raise KeyError('key')\n"
+    directory = make_project(start + BANK, STYLE="correct")
     compose = json.loads((directory / "compose.yml").read_text("utf-8"))
     for service in compose["services"].values():
         service["restart"] = "on-failure"
     (directory / "compose.yml").write_text(json.dumps(compose), "utf-8")
-    assert "started again by the `restart` policy (KeyError: 'key')" in run_slow_test(directory, code)["outcome_sentence"]
+    assert "started again by the `restart` policy (KeyError: 'key')" in run_slow_test(directory, 0)["outcome_sentence"]
 
 
 @pytest.mark.parametrize(

@@ -19,7 +19,7 @@ def describe(writers, *, turns=(), kernel=None, has_file_changed=True, jobs=None
     test = SlowTest("ab", SlowPlan(2, (), starts_nodes=True), 60)
     test.turns.update([*writers, *turns])
     test.tested.update(writers)
-    test.history.writers.update(dict.fromkeys(writers, 0.0))
+    test.history.writers.update(writers)
     lease = None
     if kernel:
         lease = Lease(None, PROJECT)

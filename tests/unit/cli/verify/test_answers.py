@@ -86,7 +86,6 @@ ANSWERS = {
     "a crash in any format": (OWN_FORMAT, CRASHED, {}, "n---n", UNFINISHED),
     "a restart after an error": (CORRECT, RESTARTED, {}, "py-yy", DOUBT),
     "a restart before the slow test": (CORRECT, RESTARTED, {"chaos": SLOW}, "-yyyy", SLOW_PASS),
-    "a restart in the slow test": (CORRECT, RESTARTED, {"chaos": SLOW._replace(has_crashed_writer=True)}, "pyyyy", DOUBT),
     "mixed lines": (make_report(UNFRAMED, PASSED, malformed="mixed"), FINISHED, {}, "y-ny-", MISTAKE),
     "half a message": (make_report(UNFRAMED, PASSED, malformed="broken"), FINISHED, {}, "yn-y-", MISTAKE),
     "a gap in the numbers": (make_report(problems=GAP), FINISHED, {}, "yp-yy", DOUBT),
