@@ -182,8 +182,8 @@ def test_a_bank_is_tested_with_its_balance_and_stopped_afterwards(make_project):
 
 
 def test_a_node_that_sets_the_file_up_and_waits_by_crashing_passes_and_its_error_is_named(make_project):
-    start = "import os; os.truncate('/data/value', 3)\n"
-    start += "if not os.path.exists('/tmp/crashed'): open('/tmp/crashed', 'w'); raise KeyError('key')\n"
+    start = "import os\nif not os.path.exists('/tmp/crashed'):\n"
+    start += "    os.truncate('/data/value', 3); open('/tmp/crashed', 'w'); raise KeyError('key')\n"
     directory = make_project(start + BANK, STYLE="correct")
     compose = json.loads((directory / "compose.yml").read_text("utf-8"))
     for service in compose["services"].values():
