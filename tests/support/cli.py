@@ -30,7 +30,7 @@ def votesync(directory, *words, code=0, quotes_errors=False, is_terminal=False, 
         out.isatty = lambda: is_terminal
         with (
             contextlib.chdir(directory),
-            mock.patch.dict(os.environ, kept | environment, clear=True),
+            use_environment(kept | environment),
             mock.patch.multiple(sys, argv=["votesync", *words], stdout=out, stderr=err),
             pytest.raises(SystemExit) as ended,
         ):
@@ -43,6 +43,27 @@ def votesync(directory, *words, code=0, quotes_errors=False, is_terminal=False, 
     assert "Traceback" not in own_errors, transcript
     assert code in {None, done.returncode}, transcript
     return done
+
+
+@contextlib.contextmanager
+def use_environment(variables):
+    """Run a block with exactly these variables, and then restore the old ones.
+
+    It changes only those that differ, because another thread of the test may start a program at any moment.
+    `mock.patch.dict` empties the whole environment first, which leaves that program without PATH and DOCKER_HOST.
+    """
+
+    def set_variables(wanted):
+        for name in os.environ.keys() - wanted.keys():
+            del os.environ[name]
+        os.environ.update(wanted.items() - os.environ.items())
+
+    old = dict(os.environ)
+    try:
+        set_variables(variables)
+        yield
+    finally:
+        set_variables(old)
 
 
 def install_script(directory):
