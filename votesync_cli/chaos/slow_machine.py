@@ -130,9 +130,10 @@ class SlowTest:
         if isinstance(event, Done):
             return list(self._handle_result(event))
         self._waiting[event.call] = event
-        if self.history.note_arrival(event) and not self.finding:
+        may_hold = not (self.finding or self.is_over)  # events that were read before the end are still handled after it
+        if self.history.note_arrival(event) and may_hold:
             return list(self._handle_write(event))
-        if event.operation == "read" and not (self._meeting or self.finding):
+        if event.operation == "read" and may_hold and not self._meeting:
             return list(self._handle_read(event))
         return list(self._release([event.call]))
 

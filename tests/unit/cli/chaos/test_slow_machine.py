@@ -79,6 +79,23 @@ def test_a_write_is_held_and_then_released():
     assert run.test.tested == {"a": 1}
 
 
+def test_a_write_that_arrives_after_the_end_begins_no_delay():
+    run = Transcript(seconds=10)
+    run.wait(10)
+    assert run.test.is_over
+    write, actions = run.arrive("a", "append")
+    assert actions == [Release(write.call)]
+
+
+def test_a_read_that_arrives_after_the_end_begins_no_delay():
+    run = Transcript(seconds=60)
+    run.play("a read 1; a empty; a write 2")
+    run.wait(60)
+    assert run.test.is_over
+    read, actions = run.arrive("a", "read")
+    assert actions == [Release(read.call)]
+
+
 def test_a_second_writer_goes_first_and_is_a_finding_once_both_have_written():
     run = Transcript()
     first, _ = run.arrive("a", "append")
