@@ -14,6 +14,7 @@ import time
 from pathlib import Path
 
 _F_SETLEASE = 1024  # Python has this name only on Linux
+_LIST_ATTEMPTS = 50
 _RETRY_S = 0.0002  # less than one node needs to pass its turn to the next
 _SPIN_S = 0.005  # after a write, it tries without a pause: the same node may open the file again for the separator
 
@@ -47,11 +48,21 @@ def renew_lease(descriptor: int, seconds: float) -> bool:
             return False
 
 
+def read_waiting_ids() -> "list[int]":
+    """Return the IDs that /proc/locks lists below our lease.
+
+    Linux hands that file out a page at a time. If other locks change between two pages, a lock is left out or listed twice.
+    """
+    for _ in range(_LIST_ATTEMPTS):
+        rows = [line.split() for line in Path("/proc/locks").read_text("ascii").splitlines()]
+        if ours := [row[0] for row in rows if row[1] == "LEASE" and row[4] == str(os.getpid())]:
+            return [int(row[5]) for row in rows if row[0] == ours[0] and row[1] == "->"]
+    return []  # the kernel has ended the lease
+
+
 def list_waiting_processes() -> "list[list[int]]":
     """Return the ID of each process that waits for the lease, followed by the IDs of its ancestors."""
-    rows = [line.split() for line in Path("/proc/locks").read_text("ascii").splitlines()]
-    ours = [row[0] for row in rows if row[1] == "LEASE" and row[4] == str(os.getpid())]
-    families = [[int(row[5])] for row in rows if row[0] in ours and row[1] == "->"]
+    families = [[pid] for pid in read_waiting_ids()]
     for family in families:
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # it has exited
             while family[-1] > 1:

@@ -42,6 +42,30 @@ def test_writers_wait_until_the_holder_ends_and_readers_do_not(lease, tmp_path):
     assert [writer.wait(LIMIT) for writer in writers] == [0, 0, 0]
 
 
+CHANGING_LOCKS = """
+import fcntl, itertools, tempfile
+files = [tempfile.TemporaryFile() for _ in range(200)]
+print(flush=True)
+for operation in itertools.cycle([fcntl.LOCK_EX, fcntl.LOCK_UN]):
+    for file in files:
+        fcntl.flock(file, operation)
+"""
+
+
+def test_a_writer_is_seen_at_every_look_while_other_locks_of_the_machine_change(lease, tmp_path):
+    writer = subprocess.Popen(["sh", "-c", "echo next >> output.txt"], cwd=tmp_path)
+    until(lambda: lease.send_request("look") or lease.waiting, "the writer waits")
+    with subprocess.Popen([sys.executable, "-c", CHANGING_LOCKS], stdout=subprocess.PIPE) as other:
+        try:
+            other.stdout.readline()
+            seen = {lease.send_request("look") or tuple(family[0] for family in lease.waiting) for _ in range(300)}
+        finally:
+            other.kill()
+    lease.close()
+    assert writer.wait(LIMIT) == 0
+    assert seen == {(writer.pid,)}
+
+
 def test_a_file_that_grows_in_spite_of_the_lease_is_noticed(lease, tmp_path):
     (tmp_path / "new.txt").write_text("first\nsecond\n", "utf-8")
     (tmp_path / "new.txt").replace(tmp_path / "output.txt")
