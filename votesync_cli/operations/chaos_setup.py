@@ -28,12 +28,11 @@ from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, NodeStatus,
 from votesync_cli.cluster.engines.node_status import no_links_error, query_node_statuses, wait_for_client_ports
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, Interrupted, UsageError
 from votesync_cli.evidence.cluster_advice import explain_missing_majority
 from votesync_cli.evidence.reading.finders import find_project_evidence
-from votesync_cli.evidence.runs import recorder
-from votesync_cli.evidence.runs.file_copies import describe_old_file, find_lasting_copy
+from votesync_cli.evidence.runs import recorder, store
+from votesync_cli.evidence.runs.file_copies import describe_old_file, has_all_of
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import ReplacementRefused
 from votesync_cli.operations.remove import remove_project
@@ -131,10 +130,6 @@ def _start_first(
     begun = []
     old = OldCluster()
     had_content = bool(file_size(project.output))
-    lasting_copy = None  # otherwise the start makes a spare copy, which `down` names if the file no longer has all of it
-    if had_content and not settings.fresh:
-        with suppress_and_log(OSError):  # the start says that it can keep no copy
-            lasting_copy = find_lasting_copy(project)
 
     @contextlib.contextmanager
     def begin_run(project: ComposeProject) -> Iterator[None]:
@@ -151,9 +146,10 @@ def _start_first(
     stopping = cleanup.enter_context(contextlib.ExitStack())  # it ends after the test has let the nodes go
     command = f"chaos {settings.format_options()}{' --fresh' if settings.fresh else ''}"
     with treat_termination_as_interrupt(), advise_for(replace(get_project_flags(), in_place_of_up=command)):
-        start_cluster(options, {}, fresh=settings.fresh, watcher=begin_run if is_slow_test else contextlib.nullcontext, old=old)
+        watcher = begin_run if is_slow_test else contextlib.nullcontext
+        started = start_cluster(options, {}, fresh=settings.fresh, watcher=watcher, old=old)
     if not settings.fresh:
-        stopping.enter_context(_remove_afterwards(options, project, lasting_copy, had_content=had_content))
+        stopping.enter_context(_remove_afterwards(options, project, started.file_copy, had_content=had_content))
     return begun[0] if begun else None
 
 
@@ -179,7 +175,7 @@ def _prepare_stopped_project(options: GlobalOptions, project: ComposeProject, se
 
 @contextlib.contextmanager
 def _remove_afterwards(
-    options: GlobalOptions, project: ComposeProject, lasting_copy: Path | None, *, had_content: bool
+    options: GlobalOptions, project: ComposeProject, copy: Path | None, *, had_content: bool
 ) -> Iterator[None]:
     """Do what `down` does, however the block ends. Name the copy of the file's old content if the file has lost that."""
     with treat_termination_as_interrupt():
@@ -191,13 +187,14 @@ def _remove_afterwards(
         finally:
             print_progress("Stopping the project, which the test has started.")
             remove_project(options, project, record=True)
-            with suppress_and_log(OSError):  # the file is gone, or the copy
-                if lasting_copy and not project_files.file_starts_with(project.output, lasting_copy):
-                    print_note(describe_old_file(project.output, lasting_copy))
+            with store.warn_on_failure(f"it is unknown whether {project.output.name} still has its old content"):
+                # A spare copy is gone by now: `remove_project` has deleted it, or has renamed it and said where it is.
+                if copy and copy.is_file() and not has_all_of(project.output, copy):
+                    print_note(describe_old_file(project.output, copy))
             if had_content and not file_size(project.output):
                 print_warning(
                     f"{project.output.name} is empty now. A node may have been stopped while it was rewriting the file."
-                    " A line above says where the old file is."
+                    " A line above says where the old file is, or that no copy is kept."
                 )
 
 

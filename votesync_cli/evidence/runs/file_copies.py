@@ -34,7 +34,7 @@ _MAX_SPARE_SHARE = 0.01  # of the free disk space, after the command that has ma
 def keep_file(project: ComposeProject) -> Path:
     """Return a copy of the project's file as it is now. Raises: EnvironmentFault, OSError."""
     spare = project.paths.locate_spare_copy(project.name)
-    existing = find_lasting_copy(project) or (spare if _is_same(spare, project.output) else None)
+    existing = _find_lasting_copy(project) or (spare if _is_same(spare, project.output) else None)
     if existing != spare:
         release_spare_copy(project)
     if existing is not None:
@@ -51,7 +51,7 @@ def keep_file(project: ComposeProject) -> Path:
     return spare
 
 
-def find_lasting_copy(project: ComposeProject) -> Path | None:
+def _find_lasting_copy(project: ComposeProject) -> Path | None:
     """Return a copy of the project's file as it is now, from a recorded run or from an earlier start. Raises: OSError."""
     recorded = [run.path / OUTPUT_FILE for run in reversed(store.project_runs(project)) if run.state == "kept"]
     copies = (*recorded, *project.paths.kept.glob("output-*.txt"))
@@ -92,7 +92,7 @@ def release_spare_copy(project: ComposeProject) -> None:
         remove_unlocked_drafts(spare.parent.glob(".*.new"))
         if not project.nodes or not spare.is_file():
             return
-        if project.output.is_file() and file_starts_with(project.output, spare):
+        if has_all_of(project.output, spare):
             spare.unlink()
         else:
             print_note(describe_old_file(project.output, keep_for_good(project, spare)))
@@ -111,6 +111,11 @@ def describe_old_file(file: Path, copy: Path) -> str:
     """Return the sentences for a file that has lost some of its `copy` at an unknown time."""
     loss = f"{file.name} no longer has all that it had before votesync last started a service"
     return f"{loss}. The old file is in {relative_to_cwd(copy)}."
+
+
+def has_all_of(file: Path, copy: Path) -> bool:
+    """Return whether the file still exists, and begins with the content of its copy. Raises: OSError."""
+    return file.is_file() and file_starts_with(file, copy)
 
 
 def _is_same(copy: Path, file: Path) -> bool:

@@ -181,6 +181,30 @@ def test_a_file_that_is_empty_after_the_stop_is_named_with_the_copy_of_its_conte
     assert len(list((tmp_path / ".votesync/kept").iterdir())) == 1
 
 
+@pytest.mark.parametrize(
+    "node",
+    [
+        pytest.param("import os; open(os.environ['SHARED_DIR'] + '/output.txt', 'w').close()", id="emptied at the start"),
+        pytest.param(
+            "import os, pathlib, signal\n"
+            "file = pathlib.Path(os.environ['SHARED_DIR'], 'output.txt')\n"
+            "signal.signal(signal.SIGTERM, lambda *_: file.unlink(missing_ok=True) or exit())",
+            id="removed at the stop",
+        ),
+    ],
+)
+def test_a_copy_from_an_earlier_test_is_named_once_if_the_file_loses_its_content(tmp_path, node):
+    write_project(tmp_path, "lock")
+    program = (tmp_path / "node.py").read_text("utf-8").replace("write_message(count)", "pass")
+    (tmp_path / "node.py").write_text(f"{node}\n{program}", "utf-8")
+    for path in "shared_data/output.txt", ".votesync/kept/output-1.txt":
+        (tmp_path / path).parent.mkdir(parents=True)
+        (tmp_path / path).write_text("100\n", "utf-8")
+    options = ["--for", "0.1s", "--drain", "0.1s", "--engine", "local"]
+    said = votesync(tmp_path, "chaos", "--kinds", "slow", *options, code=None).stderr
+    assert re.findall(r"The old file is in (\S+\.txt)", said) == [".votesync/kept/output-1.txt"]
+
+
 FEW_WRITES = """
 import fcntl, os, time
 output = os.environ["SHARED_DIR"] + "/output.txt"
