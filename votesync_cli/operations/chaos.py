@@ -48,7 +48,8 @@ def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosRe
                 run.execute()
             ending, failures = _wait_for_nodes(run, traffic, settings.drain, statuses, keeps_nodes=not is_stopped_next)
         if is_stopped_next:
-            release_spare_copy(run.project)  # `down` would move it, and the verdict would then name a missing file
+            # `down` would move it, and the verdict would then name a missing file. The user's content is in another copy.
+            release_spare_copy(run.project)
         checked = _check_file(run, ending)
         result = _judge_run(run, checked, traffic, settings, ending, failures, obstacle)
         _save_verdict(run, checked.run_evidence, result, settings)

@@ -32,7 +32,7 @@ from votesync_cli.errors import CommandFailed, Interrupted, UsageError
 from votesync_cli.evidence.cluster_advice import explain_missing_majority
 from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.runs import recorder, store
-from votesync_cli.evidence.runs.file_copies import describe_old_file, has_all_of
+from votesync_cli.evidence.runs.file_copies import has_all_of, keep_file, keep_for_good
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import ReplacementRefused
 from votesync_cli.operations.remove import remove_project
@@ -129,7 +129,8 @@ def _start_first(
         return None
     begun = []
     old = OldCluster()
-    had_content = bool(file_size(project.output))
+    had_content = project.output.is_file() and bool(file_size(project.output))
+    copy = _keep_file_before_test(project) if had_content and not settings.fresh else None
 
     @contextlib.contextmanager
     def begin_run(project: ComposeProject) -> Iterator[None]:
@@ -146,10 +147,9 @@ def _start_first(
     stopping = cleanup.enter_context(contextlib.ExitStack())  # it ends after the test has let the nodes go
     command = f"chaos {settings.format_options()}{' --fresh' if settings.fresh else ''}"
     with treat_termination_as_interrupt(), advise_for(replace(get_project_flags(), in_place_of_up=command)):
-        watcher = begin_run if is_slow_test else contextlib.nullcontext
-        started = start_cluster(options, {}, fresh=settings.fresh, watcher=watcher, old=old)
+        start_cluster(options, {}, fresh=settings.fresh, watcher=begin_run if is_slow_test else contextlib.nullcontext, old=old)
     if not settings.fresh:
-        stopping.enter_context(_remove_afterwards(options, project, started.file_copy, had_content=had_content))
+        stopping.enter_context(_remove_afterwards(options, project, copy, had_content=had_content))
     return begun[0] if begun else None
 
 
@@ -173,6 +173,19 @@ def _prepare_stopped_project(options: GlobalOptions, project: ComposeProject, se
     return True
 
 
+def _keep_file_before_test(project: ComposeProject) -> Path | None:
+    """Return a copy of the file that no command removes, and say where it is. Return None if none can be made.
+
+    The spare copy of a start is not enough. Each later start replaces it, and the test may stop a node while that rewrites
+    the file.
+    """
+    with store.warn_on_failure(f"no copy of {project.output.name} is kept"):
+        copy = keep_for_good(project, keep_file(project))
+        print_note(f"A copy of {project.output.name} from before the test is in {project_files.relative_to_cwd(copy)}.")
+        return copy
+    return None
+
+
 @contextlib.contextmanager
 def _remove_afterwards(
     options: GlobalOptions, project: ComposeProject, copy: Path | None, *, had_content: bool
@@ -187,15 +200,13 @@ def _remove_afterwards(
         finally:
             print_progress("Stopping the project, which the test has started.")
             remove_project(options, project, record=True)
-            with store.warn_on_failure(f"it is unknown whether {project.output.name} still has its old content"):
-                # A spare copy is gone by now: `remove_project` has deleted it, or has renamed it and said where it is.
-                if copy and copy.is_file() and not has_all_of(project.output, copy):
-                    print_note(describe_old_file(project.output, copy))
-            if had_content and not file_size(project.output):
-                print_warning(
-                    f"{project.output.name} is empty now. A node may have been stopped while it was rewriting the file."
-                    " A line above says where the old file is, or that no copy is kept."
-                )
+            name = project.output.name
+            if had_content and project.output.is_file() and not file_size(project.output):
+                print_warning(f"{name} is empty now. A node may have been stopped while it was rewriting the file.")
+            with store.warn_on_failure(f"it is unknown whether {name} still has its old content"):
+                if copy and not has_all_of(project.output, copy):
+                    place = project_files.relative_to_cwd(copy)
+                    print_note(f"{name} no longer has all that it had before the test. The old file is in {place}.")
 
 
 def _mention_old_content(run: SlowRun, old: OldCluster, settings: ChaosSettings) -> None:

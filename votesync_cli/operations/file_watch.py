@@ -48,11 +48,6 @@ class FileWatch:
         """Whether the user's nodes continue a file that other code may have written."""
         return self._may_change_code and bool(self._starts[0].size)  # the size is 0 if the file has begun again
 
-    @property
-    def file_copy(self) -> Path | None:
-        """The copy from before the latest start. None if there is none, or if the watch has told the user where it is."""
-        return self._copy if self._beginning else None
-
     @contextlib.contextmanager
     def record_starts(self) -> Iterator[None]:
         """Return a context in which to start services. At its end, even a failed one, it says if the file has begun again."""

@@ -43,8 +43,8 @@ class StartResult(NamedTuple):
     """The result of `start_cluster`: the changes made, and the status of the nodes if they were waited for.
 
     `is_first` is True if the project had neither services nor a recorded run. The `ended` clients had exited with 0, and were
-    left alone. `has_older_lines`, `has_begun_again` and `file_copy` are as in `FileWatch`. The `dependencies` are the other
-    services that run with the cluster.
+    left alone. `has_older_lines` and `has_begun_again` are as in `FileWatch`. The `dependencies` are the other services that
+    run with the cluster.
     """
 
     project: ComposeProject
@@ -55,7 +55,6 @@ class StartResult(NamedTuple):
     ended: Sequence[str] = ()
     has_older_lines: bool = False
     has_begun_again: bool = False
-    file_copy: Path | None = None
     dependencies: Sequence[str] = ()
     outdated_jobs: Sequence[str] = ()
     outdated_services: Sequence[str] = ()
@@ -145,7 +144,6 @@ def _report_result(backend: Backend, nodes: Sequence[NodeStatus] | None, watch: 
         ended=[step.service for step in backend.steps if step.state == "finished"],
         has_older_lines=watch.has_older_lines,
         has_begun_again=watch.has_begun_again,
-        file_copy=watch.file_copy,
         dependencies=backend.list_dependencies(),
         outdated_jobs=backend.outdated_jobs,
         outdated_services=backend.outdated_services,

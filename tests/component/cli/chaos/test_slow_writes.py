@@ -181,28 +181,63 @@ def test_a_file_that_is_empty_after_the_stop_is_named_with_the_copy_of_its_conte
     assert len(list((tmp_path / ".votesync/kept").iterdir())) == 1
 
 
+OLD_LINES = "".join(f"line {number}\n" for number in range(2000))
+DAMAGING_NODE = """
+import os, pathlib, signal, socket, time
+file = pathlib.Path(os.environ["SHARED_DIR"], "output.txt")
+signal.signal(signal.SIGTERM, lambda *_: ({at_stop}, os._exit(0)))
+{at_start}
+servers = [socket.create_server((os.environ["BIND"], int(os.environ[name]))) for name in ("PORT", "CLUSTER_PORT")]
+time.sleep(9999)
+"""
+
+
+def run_damaging_nodes(directory, at_start="None", at_stop="None"):
+    """Test two nodes and a client, on a file with old lines. Return stderr, and the copy that it names first."""
+    write_project(directory, "lock")
+    (directory / "node.py").write_text(DAMAGING_NODE.format(at_start=at_start, at_stop=at_stop), "utf-8")
+    (directory / "client.py").write_text("import time; time.sleep(9999)", "utf-8")
+    compose = json.loads((directory / "compose.yml").read_text("utf-8"))
+    compose["services"]["client"] = {"build": ".", "command": ["python3", "client.py"], "x-votesync": {"role": "client"}}
+    (directory / "compose.yml").write_text(json.dumps(compose), "utf-8")
+    (directory / "shared_data").mkdir()
+    (directory / "shared_data/output.txt").write_text(OLD_LINES, "utf-8")
+    options = ["--for", "0.1s", "--drain", "0.1s", "--engine", "local"]
+    said = votesync(directory, "chaos", "--kinds", "slow", *options, code=None).stderr
+    return said, re.search(r"from before the test is in (\S+\.txt)", said)[1]
+
+
 @pytest.mark.parametrize(
-    "node",
+    "damage",
     [
-        pytest.param("import os; open(os.environ['SHARED_DIR'] + '/output.txt', 'w').close()", id="emptied at the start"),
-        pytest.param(
-            "import os, pathlib, signal\n"
-            "file = pathlib.Path(os.environ['SHARED_DIR'], 'output.txt')\n"
-            "signal.signal(signal.SIGTERM, lambda *_: file.unlink(missing_ok=True) or exit())",
-            id="removed at the stop",
-        ),
+        pytest.param({"at_start": "file.write_text('')"}, id="emptied at the start"),
+        pytest.param({"at_start": "os.truncate(file, 9000)"}, id="cut before the client starts"),
+        pytest.param({"at_stop": "file.write_text('')"}, id="emptied at the stop"),
+        pytest.param({"at_stop": "file.write_text('new')"}, id="rewritten at the stop"),
+        pytest.param({"at_stop": "file.unlink(missing_ok=True)"}, id="removed at the stop"),
     ],
 )
-def test_a_copy_from_an_earlier_test_is_named_once_if_the_file_loses_its_content(tmp_path, node):
-    write_project(tmp_path, "lock")
-    program = (tmp_path / "node.py").read_text("utf-8").replace("write_message(count)", "pass")
-    (tmp_path / "node.py").write_text(f"{node}\n{program}", "utf-8")
-    for path in "shared_data/output.txt", ".votesync/kept/output-1.txt":
-        (tmp_path / path).parent.mkdir(parents=True)
-        (tmp_path / path).write_text("100\n", "utf-8")
-    options = ["--for", "0.1s", "--drain", "0.1s", "--engine", "local"]
-    said = votesync(tmp_path, "chaos", "--kinds", "slow", *options, code=None).stderr
-    assert re.findall(r"The old file is in (\S+\.txt)", said) == [".votesync/kept/output-1.txt"]
+def test_the_content_from_before_the_test_is_kept_and_its_loss_is_reported(tmp_path, damage):
+    said, copy = run_damaging_nodes(tmp_path, **damage)
+    assert (tmp_path / copy).read_text("utf-8") == OLD_LINES
+    assert f"output.txt no longer has all that it had before the test. The old file is in {copy}." in said
+
+
+def test_a_file_that_keeps_its_content_gets_no_report_of_a_loss(tmp_path):
+    said, _ = run_damaging_nodes(tmp_path)
+    assert "Stopping the project" in said
+    assert "The old file is in" not in said
+
+
+def test_the_content_from_before_the_test_is_kept_if_the_start_fails(tmp_path):
+    _, copy = run_damaging_nodes(tmp_path, at_start="os.truncate(file, 9000); exit(1)")
+    assert (tmp_path / copy).read_text("utf-8") == OLD_LINES
+
+
+def test_the_content_from_before_the_test_is_kept_on_a_disk_with_little_room(tmp_path, monkeypatch):
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=10**9, free=20 * len(OLD_LINES)))
+    _, copy = run_damaging_nodes(tmp_path, at_stop="file.write_text('')")
+    assert (tmp_path / copy).read_text("utf-8") == OLD_LINES
 
 
 FEW_WRITES = """
