@@ -18,7 +18,6 @@ from votesync_cli.cluster.project.path_text import remove_directories
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
 from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.reading.voting import logs_votes
-from votesync_cli.evidence.runs.file_copies import release_spare_copy
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.chaos_setup import ChaosSettings, prepare_run
 from votesync_cli.operations.file_watch import FileWatch
@@ -47,10 +46,7 @@ def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosRe
                     _repeat_finished_clients(run)
                 run.execute()
             ending, failures = _wait_for_nodes(run, traffic, settings.drain, statuses, keeps_nodes=not is_stopped_next)
-        if is_stopped_next:
-            # `down` would move it, and the verdict would then name a missing file. The user's content is in another copy.
-            release_spare_copy(run.project)
-        checked = _check_file(run, ending)
+        checked = _check_file(run, ending, is_stopped_next=is_stopped_next)
         result = _judge_run(run, checked, traffic, settings, ending, failures, obstacle)
         _save_verdict(run, checked.run_evidence, result, settings)
         if not is_stopped_next:
@@ -94,10 +90,13 @@ def _wait_for_nodes(
     return "stalled" if undrained and ending != "crashed" else ending, failures
 
 
-def _check_file(run: ChaosRun, ending: Ending) -> CheckedRun:
-    """Check the file as `verify` does. The user's nodes need not end a round in which the run has ended."""
+def _check_file(run: ChaosRun, ending: Ending, *, is_stopped_next: bool) -> CheckedRun:
+    """Check the file as `verify` does. The user's nodes need not end a round in which the run has ended.
+
+    If the project is stopped next, lost content is reported only then, because a node may be in the middle of a rewrite now.
+    """
     found = find_project_evidence(run.project, run.engine, wait_seconds=ROUND_END_WAIT_SECONDS)
-    checked = check_run(found, CheckOptions(keeps_logs=True, saves="never"))
+    checked = check_run(found, CheckOptions(keeps_logs=True, saves="never", names_old_file=not is_stopped_next))
     report = checked.report
     if (ending == "writing" or run.has_repeated_clients) and report.rounds and not run.project.node_kind.is_built_in:
         excused = Verdict("complete", Status.NOT_CHECKED, "", "a run that chaos has not ended within a round")

@@ -174,14 +174,14 @@ def _prepare_stopped_project(options: GlobalOptions, project: ComposeProject, se
 
 
 def _keep_file_before_test(project: ComposeProject) -> Path | None:
-    """Return a copy of the file that no command removes, and say where it is. Return None if none can be made.
+    """Return a copy of the file that no start or `down` removes, and say where it is. Return None if none can be made.
 
     The spare copy of a start is not enough. Each later start replaces it, and the test may stop a node while that rewrites
     the file.
     """
     with store.warn_on_failure(f"no copy of {project.output.name} is kept"):
         copy = keep_for_good(project, keep_file(project))
-        print_note(f"A copy of {project.output.name} from before the test is in {project_files.relative_to_cwd(copy)}.")
+        print_note(f"What {project.output.name} has now is also kept in {project_files.relative_to_cwd(copy)}.")
         return copy
     return None
 

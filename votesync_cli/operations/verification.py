@@ -54,6 +54,7 @@ class CheckOptions(NamedTuple):
     target: Path | None = None  # the file, if the user has named one
     saves: Literal["always", "if it differs", "never"] = "always"  # when the verdict is stored with the run
     can_advise: bool = True  # commands that are suggested for a repair would work
+    names_old_file: bool = True  # the report says where the old file is, if the file has lost some of that
     keeps_logs: bool = False  # see `read_for_checker`
     show_progress: ProgressDisplay = lambda _: contextlib.nullcontext()
 
@@ -154,7 +155,8 @@ def _add_advice(report: Report, run_evidence: RunEvidence, options: CheckOptions
         report = add_notes(report, Note(origin, is_about_run=True))
     if report.failed and not options.can_advise:
         report = add_notes(report, Note("For advice on a repair, repeat this in the project's directory."))
-    lost = [Note(sentence, Weight.DETAIL, is_about_run=True) for sentence in describe_lost_beginning(run_evidence)]
+    losses = describe_lost_beginning(run_evidence) if options.names_old_file else []
+    lost = [Note(sentence, Weight.DETAIL, is_about_run=True) for sentence in losses]
     caveat = describe_caveat(report, run_evidence, can_advise=options.can_advise)
     return replace(add_notes(report, *lost), caveat=caveat)
 

@@ -192,19 +192,21 @@ time.sleep(9999)
 """
 
 
-def run_damaging_nodes(directory, at_start="None", at_stop="None"):
-    """Test two nodes and a client, on a file with old lines. Return stderr, and the copy that it names first."""
+def run_damaging_nodes(directory, at_start="None", at_stop="None", *, has_client=True):
+    """Test two nodes, usually with a client, on a file with old lines. Return the output, and the copy that it names first."""
     write_project(directory, "lock")
     (directory / "node.py").write_text(DAMAGING_NODE.format(at_start=at_start, at_stop=at_stop), "utf-8")
     (directory / "client.py").write_text("import time; time.sleep(9999)", "utf-8")
     compose = json.loads((directory / "compose.yml").read_text("utf-8"))
-    compose["services"]["client"] = {"build": ".", "command": ["python3", "client.py"], "x-votesync": {"role": "client"}}
+    if has_client:
+        compose["services"]["client"] = {"build": ".", "command": ["python3", "client.py"], "x-votesync": {"role": "client"}}
     (directory / "compose.yml").write_text(json.dumps(compose), "utf-8")
     (directory / "shared_data").mkdir()
     (directory / "shared_data/output.txt").write_text(OLD_LINES, "utf-8")
     options = ["--for", "0.1s", "--drain", "0.1s", "--engine", "local"]
-    said = votesync(directory, "chaos", "--kinds", "slow", *options, code=None).stderr
-    return said, re.search(r"from before the test is in (\S+\.txt)", said)[1]
+    done = votesync(directory, "chaos", "--kinds", "slow", *options, code=None)
+    said = done.stderr + done.stdout
+    return said, re.search(r"What output.txt has now is also kept in (\S+\.txt)", said)[1]
 
 
 @pytest.mark.parametrize(
@@ -227,6 +229,14 @@ def test_a_file_that_keeps_its_content_gets_no_report_of_a_loss(tmp_path):
     said, _ = run_damaging_nodes(tmp_path)
     assert "Stopping the project" in said
     assert "The old file is in" not in said
+
+
+def test_a_file_that_is_cut_only_while_the_nodes_run_gets_no_report_of_a_loss(tmp_path):
+    """A node that rewrites the file may be in the middle of that when the test checks it."""
+    at_stop = "os.environ['ID'] == '0' and file.write_text(old)"
+    said, _ = run_damaging_nodes(tmp_path, f"old = {OLD_LINES!r}; os.truncate(file, 9000)", at_stop, has_client=False)
+    assert (tmp_path / "shared_data/output.txt").read_text("utf-8") == OLD_LINES
+    assert "no longer has" not in said
 
 
 def test_the_content_from_before_the_test_is_kept_if_the_start_fails(tmp_path):
