@@ -63,13 +63,17 @@ class OwnLineReader:
     def _read_chunk(self, size: int) -> bool:
         """Read on, and return whether more may be left. Raises: OSError."""
         cursor = self._cursor
-        limit = 0 if self._has_messages or self._is_binary else min(_CHUNK_BYTES, size - cursor.offset)
+        if self._is_binary:  # messages may follow zero bytes, and a new reader would search one chunk for them
+            size = max(cursor.offset, min(size, _CHUNK_BYTES))
+        limit = 0 if self._has_messages else min(_CHUNK_BYTES, size - cursor.offset)
         data, starts_over = cursor.read_new_bytes(limit)
         if starts_over:
             self._start_over()
         self._has_messages |= any(find_blocks(self._last_bytes + data))
         self._is_binary |= b"\0" in data[: max(0, _BINARY_BYTES - (cursor.offset - len(data)))]
-        self._last_bytes = (self._last_bytes + data)[-_HEADER_BYTES:]
+        self._last_bytes += data
+        if len(self._last_bytes) > _HEADER_BYTES:  # the dots keep the middle of a line from looking like its beginning
+            self._last_bytes = b"..." + self._last_bytes[-_HEADER_BYTES:]
         *ended, rest = data.split(b"\n")
         if ended:
             ended[0] = bytes(self._open_line) + ended[0]

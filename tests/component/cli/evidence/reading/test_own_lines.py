@@ -1,7 +1,7 @@
 """A file without a message in the assignment's format is read as it is, as text that any display can show."""
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from votesync_cli.evidence.reading.own_lines import OwnLineReader
@@ -36,6 +36,8 @@ def test_lines_after_the_size_that_was_checked_are_left_out(tmp_path):
 
 
 @given(st.lists(st.tuples(st.sampled_from(["ab", "wb"]), st.sampled_from([b"", b"a", b"b\n", b"\n\nc", b"\0", MESSAGE]))))
+@example([("ab", b"\0"), ("ab", b"b\n"), ("ab", MESSAGE)])
+@example([("ab", b"a" + MESSAGE + b"b" * (64 - len(MESSAGE))), ("ab", b"a")])
 def test_a_followed_file_has_the_lines_that_a_new_reader_finds(tmp_path_factory, writes):
     file = tmp_path_factory.mktemp("own") / "file"
     reader = OwnLineReader(file, 3)
