@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_right
 from collections import Counter
 from itertools import islice
@@ -34,6 +35,7 @@ class FileGrowth:
         self._count = 0
         self._counted_end = b""  # a read may end within `_MESSAGE_START`
         self._was_overwritten = False  # since the last size was noted
+        self._started_over_at = -math.inf
         self.messages = self.count_messages()  # when the last size was noted
 
     def measure_size(self, now: float) -> None:
@@ -50,6 +52,7 @@ class FileGrowth:
         self._was_overwritten = False
         if has_started_over:
             self.sizes = [0] * len(self.sizes)
+            self._started_over_at = now
         if has_started_over or size != self.sizes[-1]:
             self.sizes.append(size)
             self.times.append(now)
@@ -59,12 +62,16 @@ class FileGrowth:
         return self.sizes[bisect_right(self.times, moment) - 1]
 
     def has_ended_round(self, since: float) -> bool:
-        """Return whether a separator was written after this time. In a long file without any, each write counts as one."""
+        """Return whether a separator was written after this time.
+
+        Without any separator, each write counts as one if the file is long, or if it has no messages and is being rewritten.
+        """
         if self.find_size(since) == self.sizes[-1]:
             return False
         with self.file.open("rb") as stream:
             start = stream.read(_ROUND_BYTES)
-            if SEPARATOR.rstrip() not in start and start.count(b"\n") > _ROUND_LINES:
+            is_rewritten_value = bool(start) and _MESSAGE_START not in start and self._started_over_at > since
+            if SEPARATOR.rstrip() not in start and (is_rewritten_value or start.count(b"\n") > _ROUND_LINES):
                 return True
             stream.seek(self.find_size(since))
             return SEPARATOR.rstrip() in stream.read()

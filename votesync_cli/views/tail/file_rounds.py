@@ -109,9 +109,9 @@ class RoundReader:
                 first.ts = max(first.ts, first.written_by)
             yield self._waiting.popleft()
 
-    def explain_overwriting(self) -> str:
-        """Return a note if the file has lost lines while it was followed; only once."""
-        if self._has_explained_overwriting or not self._file.was_overwritten:
+    def explain_overwriting(self, *, is_declared: bool = False) -> str:
+        """Return a note if the file has lost lines while it was followed; only once. A user's own format may need that."""
+        if self._has_explained_overwriting or not self._file.was_overwritten or (is_declared and not self._writers):
             return ""
         self._has_explained_overwriting = True
         return format_note(

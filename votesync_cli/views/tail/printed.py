@@ -151,7 +151,7 @@ def print_output(
         rounds = RoundReader(follower, selection, display.keep, follow=display.follow, names=names)
         items = _add_rounds(batches, nodes, rounds, has_caught_up)
         sources = [
-            lambda _: filter(None, [rounds.explain_overwriting()]),
+            lambda _: filter(None, [rounds.explain_overwriting(is_declared=is_declared)]),
             lambda is_last: filter(None, [rounds.explain_form(time.monotonic(), is_last=is_last, is_declared=is_declared)]),
             lambda is_last: take_news(is_last, rounds.has_waiting_rounds),
         ]

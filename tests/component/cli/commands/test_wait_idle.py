@@ -111,6 +111,25 @@ def test_a_value_that_is_rewritten_with_the_same_size_is_a_change(tmp_path):
     assert (growth.times, growth.sizes) == ([0, 1], [0, 2])
 
 
+@pytest.mark.parametrize(
+    ("before", "during", "after", "has_ended"),
+    [
+        pytest.param(b"39", b"40", b"41", True, id="a rewritten value"),
+        pytest.param(b"39", b"40", b"40", False, id="a value that is no longer rewritten"),
+        pytest.param(b"old\n", b"a\n", b"a\nb\n", False, id="a short list that was emptied earlier"),
+        pytest.param(b"", MESSAGE, MESSAGE.replace(b": a", b": b"), False, id="an overwritten message"),
+    ],
+)
+def test_a_value_that_is_still_rewritten_needs_no_separator_to_end_a_round(tmp_path, before, during, after, has_ended):
+    file = tmp_path / "file"
+    file.write_bytes(before)
+    growth = FileGrowth(file, 0)
+    for now, content in (1, during), (3, after):
+        file.write_bytes(content)
+        growth.measure_size(now)
+    assert growth.has_ended_round(since=2) == has_ended
+
+
 def test_the_count_begins_again_if_a_node_empties_the_file(tmp_path):
     file = tmp_path / "output.txt"
     growth = FileGrowth(file, 0)

@@ -461,6 +461,18 @@ def test_an_overwritten_file_is_read_again_and_explained_once(run, text):
     assert reader.explain_overwriting() == ""
 
 
+@pytest.mark.parametrize("has_messages", [False, True])
+def test_a_declared_file_may_be_overwritten_unless_it_had_messages(run, has_messages):
+    run.append("output.txt", "100\n")
+    if has_messages:
+        run.write(0, None)
+        run.end_round()
+    reader = RoundReader(FileFollower(run.file), Selection(), 0, follow=True)
+    run.file.write_text("101\n")
+    assert list(reader.take_rounds(math.inf)) == []
+    assert bool(reader.explain_overwriting(is_declared=True)) == has_messages
+
+
 def test_a_pause_among_the_old_lines_does_not_end_them():
     first, second, third = (LogLine("a", text, 1.0) for text in "123")
     has_caught_up = iter([False, False, False, True]).__next__
