@@ -422,7 +422,7 @@ def _check_compared_writers(file: FileFacts, chaos: ChaosFacts | None) -> Findin
         text = f"in {plural(chaos.tested_writes, 'tested write')}{writers}, no second node {seen}"
         yield Finding(Reply.YES, f"{text}. {gaps}" if gaps else text)
     elif gaps:
-        yield Finding(Reply.NOT_TESTED, gaps[0].lower() + gaps[1:])
+        yield Finding(Reply.NOT_TESTED, _make_clause(gaps))
     elif file.has_checked_writers and chaos:
         yield Finding(Reply.YES, _ONE_PERMISSION)
     elif file.has_checked_writers:
@@ -438,6 +438,10 @@ def _explain_sign(chaos: ChaosFacts) -> str:
     return _HARMLESS_WRITES if chaos.is_traced else _HARMLESS_OPENS
 
 
+def _make_clause(sentences: str) -> str:
+    return sentences[0].lower() + sentences[1:].removesuffix(".")
+
+
 def _describe_shortage(facts: RunFacts, chaos: ChaosFacts) -> str:
     """Return how much more the clients have to send for a verdict; "" if they have sent enough, or the file has stopped."""
     if not chaos.minimum or (chaos.tested and _has_file_stopped(facts, chaos)):
@@ -449,8 +453,8 @@ def _describe_shortage(facts: RunFacts, chaos: ChaosFacts) -> str:
         shortage = f"the file grew after only {chaos.tested} of the {chaos.required_delays} delays that a verdict needs"
         if chaos.ending == "finished" and not chaos.tested:
             shortage = f"the {'nodes' if facts.state.needs_no_clients else 'clients'} had finished before the first delay"
-        if chaos.has_started_nodes and not (chaos.tested or chaos.writes_by_node):
-            return "no write of any container was seen. Check that the nodes write to this file. If they are slow, raise --for"
+        if chaos.has_started_nodes and chaos.gaps and not (chaos.tested or chaos.writes_by_node):
+            return _make_clause(chaos.gaps[0])  # the run has seen whether the file changed, and why no write was held
         if chaos.has_awaited_download:
             remedy = "The test had to wait for the download of an image. Add --fresh"
         return f"{shortage}. {'Raise --for' if chaos.ending == 'writing' else remedy}"

@@ -78,6 +78,12 @@ RUNS = {
         "unsorted",
     ),
     "quick clients": (LOCK, {"ending": "finished", "tested": 0, "tested_writes": 0}, "not-tested", "0.5 s apart"),
+    "a mapped file changes": (
+        OWN,
+        {"tested": 0, "tested_writes": 0, "has_started_nodes": True, "gaps": ["Writes were not tested. The file stays open."]},
+        "not-tested",
+        "writes were not tested. The file stays open",
+    ),
     "a short --for": (ROUNDS, {"tested": 1}, "not-tested", "Raise --for"),
     "clients that never exit": (ROUNDS, STALLED | {"calm_messages": 60}, "no-mistake", "more to send, both runs hung"),
     "a hang": (ROUNDS, STALLED | {"calm_messages": 90}, "not-finished", "wrote 90"),
