@@ -110,7 +110,7 @@ def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False) -> 
         hint = f"Start a cluster with {format_command('up')}, or name a recorded run with --run."
         if run_evidence.is_growing:
             hint = f"The nodes run, and {format_command('verify')} shows how far they have come."
-        raise Inconclusive("Nothing to report: there is no output.txt, no client history and no vote log.", hint)
+        raise Inconclusive(f"Nothing to report: there is no {run_evidence.file.name}, no client history and no vote log.", hint)
     has_votes = logs_votes(run_evidence.node_kind, index.list_outline_lines())
     if not has_votes and (run := run_evidence.run):
         recording.members = list(run.node_names or range(run.nodes))

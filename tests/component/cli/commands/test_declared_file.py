@@ -345,3 +345,7 @@ def test_the_script_for_a_class_uses_a_declared_file_only_inside_the_project(tmp
         monkeypatch.setenv("VOTESYNC_OUTPUT", teachers)
     project = runpy.run_path(str(ROOT / "examples/check_projects.py"))["Project"](tmp_path, "lab", Event(), [])
     assert project.output == tmp_path / expected
+
+
+def test_report_calls_a_missing_file_by_its_own_name(lab):
+    assert "there is no visits.log" in votesync(lab.project.directory, "report", code=3).stderr
