@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 from bisect import bisect_right
 from collections import Counter
 from itertools import islice
@@ -12,6 +11,7 @@ from node_runtime.file_system import file_size
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.evidence.reading.file_cursor import FileCursor
+from votesync_cli.evidence.reading.stall import STALL_SECONDS
 from votesync_cli.verify.findings import printable_text
 from votesync_cli.verify.reader import BlockBatch, read_blocks
 
@@ -35,7 +35,6 @@ class FileGrowth:
         self._count = 0
         self._counted_end = b""  # a read may end within `_MESSAGE_START`
         self._was_overwritten = False  # since the last size was noted
-        self._started_over_at = -math.inf
         self.messages = self.count_messages()  # when the last size was noted
 
     def measure_size(self, now: float) -> None:
@@ -52,7 +51,6 @@ class FileGrowth:
         self._was_overwritten = False
         if has_started_over:
             self.sizes = [0] * len(self.sizes)
-            self._started_over_at = now
         if has_started_over or size != self.sizes[-1]:
             self.sizes.append(size)
             self.times.append(now)
@@ -64,14 +62,15 @@ class FileGrowth:
     def has_ended_round(self, since: float) -> bool:
         """Return whether a separator was written after this time.
 
-        Without any separator, each write counts as one if the file is long, or if it has no messages and is being rewritten.
+        Without any separator, each write counts as one if the file is long. A file without messages has no rounds to
+        wait for, so there a write counts once it is late enough to show that the nodes have not stopped.
         """
         if self.find_size(since) == self.sizes[-1]:
             return False
         with self.file.open("rb") as stream:
             start = stream.read(_ROUND_BYTES)
-            is_rewritten_value = bool(start) and _MESSAGE_START not in start and self._started_over_at > since
-            if SEPARATOR.rstrip() not in start and (is_rewritten_value or start.count(b"\n") > _ROUND_LINES):
+            needs_no_rounds = bool(start) and _MESSAGE_START not in start and self.times[-1] > since + STALL_SECONDS
+            if SEPARATOR.rstrip() not in start and (needs_no_rounds or start.count(b"\n") > _ROUND_LINES):
                 return True
             stream.seek(self.find_size(since))
             return SEPARATOR.rstrip() in stream.read()

@@ -37,6 +37,7 @@ class FileFollower:
 
     `unreadable_line` has the number and the text of the first line that belongs to no block, and is no separator.
     `was_overwritten` is True once the file has existed without the lines that were read last.
+    `has_had_messages` is True once it has had a message in the assignment's format.
     With `lists_messages`, each message of a file that has no separator so far is returned at once, with the number 0.
     """
 
@@ -45,6 +46,7 @@ class FileFollower:
         self._lists_messages = lists_messages
         self._cursor = FileCursor(path)
         self.was_overwritten = False
+        self.has_had_messages = False
         self._start_over()
 
     def _start_over(self) -> None:
@@ -65,6 +67,7 @@ class FileFollower:
         new_lines = self._read_new_lines(is_complete=is_complete)
         for line in new_lines:
             self._open_round.append(line)
+            self.has_had_messages |= line.startswith(BODY_PREFIX)
             if self.unreadable_line is None and line.endswith(b"\n"):
                 self._check_form(line)
             if line == SEPARATOR:

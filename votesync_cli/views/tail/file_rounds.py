@@ -111,7 +111,8 @@ class RoundReader:
 
     def explain_overwriting(self, *, is_declared: bool = False) -> str:
         """Return a note if the file has lost lines while it was followed; only once. A user's own format may need that."""
-        if self._has_explained_overwriting or not self._file.was_overwritten or (is_declared and not self._writers):
+        may_be_intended = is_declared and not self._file.has_had_messages
+        if self._has_explained_overwriting or not self._file.was_overwritten or may_be_intended:
             return ""
         self._has_explained_overwriting = True
         return format_note(

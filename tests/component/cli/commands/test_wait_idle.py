@@ -112,22 +112,22 @@ def test_a_value_that_is_rewritten_with_the_same_size_is_a_change(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("before", "during", "after", "has_ended"),
+    ("before", "after", "seconds", "has_ended"),
     [
-        pytest.param(b"39", b"40", b"41", True, id="a rewritten value"),
-        pytest.param(b"39", b"40", b"40", False, id="a value that is no longer rewritten"),
-        pytest.param(b"old\n", b"a\n", b"a\nb\n", False, id="a short list that was emptied earlier"),
-        pytest.param(b"", MESSAGE, MESSAGE.replace(b": a", b": b"), False, id="an overwritten message"),
+        pytest.param(b"40", b"41", 6, True, id="a rewritten value"),
+        pytest.param(b"a\n", b"a\nb\n", 6, True, id="a short list"),
+        pytest.param(b"40", b"41", 1, False, id="the nodes may hang after one more write"),
+        pytest.param(b"40", b"40", 6, False, id="no write"),
+        pytest.param(MESSAGE, MESSAGE.replace(b": a", b": b"), 6, False, id="an overwritten message"),
     ],
 )
-def test_a_value_that_is_still_rewritten_needs_no_separator_to_end_a_round(tmp_path, before, during, after, has_ended):
+def test_a_file_without_messages_needs_no_separator_if_the_nodes_keep_writing(tmp_path, before, after, seconds, has_ended):
     file = tmp_path / "file"
     file.write_bytes(before)
     growth = FileGrowth(file, 0)
-    for now, content in (1, during), (3, after):
-        file.write_bytes(content)
-        growth.measure_size(now)
-    assert growth.has_ended_round(since=2) == has_ended
+    file.write_bytes(after)
+    growth.measure_size(seconds)
+    assert growth.has_ended_round(since=0) == has_ended
 
 
 def test_the_count_begins_again_if_a_node_empties_the_file(tmp_path):

@@ -466,7 +466,6 @@ def test_a_declared_file_may_be_overwritten_unless_it_had_messages(run, has_mess
     run.append("output.txt", "100\n")
     if has_messages:
         run.write(0, None)
-        run.end_round()
     reader = RoundReader(FileFollower(run.file), Selection(), 0, follow=True)
     run.file.write_text("101\n")
     assert list(reader.take_rounds(math.inf)) == []
