@@ -568,7 +568,8 @@ def combine_runs(calm: Result, slow: Result | None) -> Result:
             return both._replace(outcome=f"{slow.outcome} (with slow nodes)", heading=heading, last_lines=slow.last_lines)
         return both._replace(heading=f"Without delays: {calm.heading}. With slow nodes: {slow.heading}")
     if list_failures(answers):
-        return both
+        reasons = [f"With slow nodes, {each.evidence}." for each in list_failures(slow.answers) if slow.outcome != calm.outcome]
+        return both._replace(details=[*calm.details, *reasons])
     has_tested_writers = any(each.question is Question.WRITERS and each.answer is Reply.YES for each in slow.answers)
     remarks = [SLOW_PASS] if has_tested_writers else [NO_SLOW_RESULT, *slow.details]
     return both._replace(heading=update_heading(calm, answers), details=[*calm.details, *remarks])

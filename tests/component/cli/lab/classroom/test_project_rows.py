@@ -107,6 +107,14 @@ def test_the_table_has_the_answer_of_the_run_that_says_more(tmp_path):
     assert third_line.startswith("One writer at a time? Probably not: with slow nodes, b opened the file too.")
 
 
+def test_the_feedback_says_why_the_second_run_has_another_outcome(tmp_path):
+    calm = summarize(CRASHED, required=30)
+    crash = calm.answers[0]._replace(evidence="node3 crashed")
+    _, feedback = write_feedback(tmp_path, calm, Result("mistake", answers=[crash, *calm.answers[1:]]))
+    assert feedback.startswith("Outcome: not-finished (with slow nodes: mistake)")
+    assert "With slow nodes, node3 crashed." in feedback
+
+
 def test_clients_that_never_exit_do_not_hide_a_message_that_was_written_twice():
     run = summarize(RUNNING, required=30, messages=31, problems=["a message is there twice"])
     assert run.outcome == "possible-mistake"
