@@ -26,6 +26,7 @@ _HELD_READS = 3
 _READ_MARGIN_S = 0.5  # for which a read still waits for the held write after that is released
 _HEAD_START_S = 0.1  # in which the second of two writers can finish its turn before the first one goes on
 _MEETING_LIMIT_S = 15.0  # for the calls of two writers to return
+_LAST_WRITE_S = 1.0  # after the time limit, for a held write to be done
 
 
 class Progress(NamedTuple):
@@ -130,7 +131,7 @@ class SlowTest:
         if isinstance(event, Done):
             return list(self._handle_result(event))
         self._waiting[event.call] = event
-        may_hold = not (self.finding or self.is_over)  # events that were read before the end are still handled after it
+        may_hold = not (self.finding or self.is_over) and now < self._deadline  # events are still handled after the end
         if self.history.note_arrival(event) and may_hold:
             return list(self._handle_write(event))
         if event.operation == "read" and may_hold and not self._meeting:
@@ -268,7 +269,9 @@ class SlowTest:
             yield from self._release([call for call in self._waiting if self._release_at.get(call, 0.0) <= self._now])
         if self._now >= self._deadline or progress.has_other_finding:
             yield from self._end_delay()
-            self.is_over = True
+            # A write that was held until now counts as tested only once it is done.
+            awaits_write = bool(self._held_turns) and self._now < self._deadline + _LAST_WRITE_S
+            self.is_over = progress.has_other_finding or not awaits_write
         elif not (self._delay or self._writes or self.finding or progress.is_starting):
             has_grown = progress.changed_at is not None and progress.changed_at > self._resumed_at
             self.is_over = self.has_file_stopped or (has_grown and self.plan.has_covered_enough(self._count_messages()))

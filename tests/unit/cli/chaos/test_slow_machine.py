@@ -79,6 +79,26 @@ def test_a_write_is_held_and_then_released():
     assert run.test.tested == {"a": 1}
 
 
+def test_a_write_that_is_held_until_the_time_limit_counts_as_tested():
+    run = Transcript(seconds=1)
+    write, _ = run.arrive("a", "append")
+    assert run.wait(1) == [EndDelay(), Release(write.call)]
+    assert not run.test.is_over
+    run.finish(write, "x")
+    later, actions = run.arrive("b", "append")
+    assert actions == [Release(later.call)]
+    run.wait(0)
+    assert (run.test.is_over, run.test.tested) == (True, {"a": 1})
+
+
+def test_a_held_write_that_is_never_done_does_not_keep_the_test_running():
+    run = Transcript(seconds=1)
+    run.arrive("a", "append")
+    run.wait(1)
+    run.wait(1)
+    assert (run.test.is_over, run.test.tested) == (True, {})
+
+
 def test_a_write_that_arrives_after_the_end_begins_no_delay():
     run = Transcript(seconds=10)
     run.wait(10)
