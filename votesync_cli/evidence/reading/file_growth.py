@@ -11,7 +11,6 @@ from node_runtime.file_system import file_size
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.evidence.reading.file_cursor import FileCursor
-from votesync_cli.evidence.reading.stall import STALL_SECONDS
 from votesync_cli.verify.findings import printable_text
 from votesync_cli.verify.reader import BlockBatch, read_blocks
 
@@ -60,17 +59,12 @@ class FileGrowth:
         return self.sizes[bisect_right(self.times, moment) - 1]
 
     def has_ended_round(self, since: float) -> bool:
-        """Return whether a separator was written after this time.
-
-        Without any separator, each write counts as one if the file is long. A file without messages has no rounds to
-        wait for, so there a write counts once it is late enough to show that the nodes have not stopped.
-        """
+        """Return whether a separator was written after this time. In a long file without any, each write counts as one."""
         if self.find_size(since) == self.sizes[-1]:
             return False
         with self.file.open("rb") as stream:
             start = stream.read(_ROUND_BYTES)
-            needs_no_rounds = bool(start) and _MESSAGE_START not in start and self.times[-1] > since + STALL_SECONDS
-            if SEPARATOR.rstrip() not in start and (needs_no_rounds or start.count(b"\n") > _ROUND_LINES):
+            if SEPARATOR.rstrip() not in start and start.count(b"\n") > _ROUND_LINES:
                 return True
             stream.seek(self.find_size(since))
             return SEPARATOR.rstrip() in stream.read()

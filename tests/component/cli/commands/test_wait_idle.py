@@ -111,25 +111,6 @@ def test_a_value_that_is_rewritten_with_the_same_size_is_a_change(tmp_path):
     assert (growth.times, growth.sizes) == ([0, 1], [0, 2])
 
 
-@pytest.mark.parametrize(
-    ("before", "after", "seconds", "has_ended"),
-    [
-        pytest.param(b"40", b"41", 6, True, id="a rewritten value"),
-        pytest.param(b"a\n", b"a\nb\n", 6, True, id="a short list"),
-        pytest.param(b"40", b"41", 1, False, id="the nodes may hang after one more write"),
-        pytest.param(b"40", b"40", 6, False, id="no write"),
-        pytest.param(MESSAGE, MESSAGE.replace(b": a", b": b"), 6, False, id="an overwritten message"),
-    ],
-)
-def test_a_file_without_messages_needs_no_separator_if_the_nodes_keep_writing(tmp_path, before, after, seconds, has_ended):
-    file = tmp_path / "file"
-    file.write_bytes(before)
-    growth = FileGrowth(file, 0)
-    file.write_bytes(after)
-    growth.measure_size(seconds)
-    assert growth.has_ended_round(since=0) == has_ended
-
-
 def test_the_count_begins_again_if_a_node_empties_the_file(tmp_path):
     file = tmp_path / "output.txt"
     growth = FileGrowth(file, 0)
