@@ -11,6 +11,7 @@ from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.cluster.engines.context import read_project
 from votesync_cli.evidence.runs import recorder
+from votesync_cli.evidence.runs.activity import observe_activity
 from votesync_cli.global_options import GlobalOptions
 
 NODE = "  node{0}: {{image: a, volumes: [./shared_data:/shared], environment: {{ID: {0}, PEERS: 'a,b'}}}}\n"
@@ -56,7 +57,7 @@ class Nodes(MemoryEngine):
 
     def remove_all(self):
         """Do what `down` does."""
-        observed = self.observe(self.project)
+        observed = observe_activity(self, self.project)
         for node in range(len(self.project.nodes)):
             self.end(node, 143)
         recorder.finish_run(self, self.project, observed)

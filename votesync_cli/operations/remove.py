@@ -20,6 +20,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import Intent
 from votesync_cli.errors import CheckFailed
 from votesync_cli.evidence.runs import recorder, store
+from votesync_cli.evidence.runs.activity import observe_activity
 from votesync_cli.evidence.runs.file_copies import release_spare_copy
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.hard_links import separate_runs
@@ -71,6 +72,7 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
         if engine.hosts:
             discards_hosts = engine.hosts.has_remote_journals(project)
     services = sort_for_removal(engine.observe(project))
+    activity = observe_activity(engine, project, services) if services else None
     has_nodes = any(service.role == "node" for service in services)
     report_services(services, "waiting", "pending")
     if any(service.live_state in ACTIVE_STATES for service in services) or (services and project.needed_services):
@@ -79,7 +81,7 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     if record and has_nodes:
         report_activity("Recording the run")
         separate_runs(project)
-        run = recorder.finish_run(engine, project, services)
+        run = recorder.finish_run(engine, project, activity)
         report_activity("")
     left_on_hosts = discard_remote_data(engine, project) if volumes else ()
     for line in left_on_hosts:

@@ -18,6 +18,7 @@ from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
 from votesync_cli.evidence.reading.file_history import NO_HISTORY, FileHistory
 from votesync_cli.evidence.reading.missing_file import advise_on_missing_output
 from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs.activity import measure_quiet_seconds
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, read_file_lines
 from votesync_cli.evidence.runs.verdicts import Row, RunVerdict, read_verdict
@@ -78,6 +79,7 @@ class RunEvidence:
     observed_at: float | None = None  # when the evidence was found or recorded, in Unix seconds
     services: Sequence[ServiceState] = ()  # as they were then
     has_recorded_services: bool = False  # `services` come from the record of a run, and not from the engine
+    recorded_quiet_seconds: float | None = None  # from that record, if it has them and the file is still that of the run
     read_output: Callable[[ServiceState], Sequence[str]] = lambda _: ()  # the lines that may show why one of them failed
     notes: Sequence[str] = ()  # where evidence comes from, and what was not recorded
     problems: Sequence[str] = ()  # what the engine could not deliver
@@ -130,6 +132,12 @@ class RunEvidence:
             hint = advise_on_missing_output(self.project, is_running=self.is_growing)
             raise Inconclusive(f"There is no {self.file} yet.", hint)
         self.file.stat()
+
+    def read_quiet_seconds(self) -> float:
+        """Return for how long the file had not been written when the `services` were observed."""
+        if self.recorded_quiet_seconds is not None:
+            return self.recorded_quiet_seconds
+        return measure_quiet_seconds(self.file, self.services, self.observed_at or 0.0)
 
     def read_verdict(self) -> RunVerdict:
         """Return what earlier checks of the run have found."""

@@ -199,9 +199,13 @@ def _has_failed_start(project: ComposeProject) -> bool:
 
 def _add_end_of_run(found: RunEvidence, run: store.Run) -> RunEvidence:
     """Take the time and the services from the record of a run."""
+    recorded_at = run.kept.timestamp() if run.kept else None  # in whole seconds
+    _, changed_ns = read_file_stamp(found.file)
+    has_newer_file = found.is_live and changed_ns / 1e9 > (recorded_at or 0) + 1
     return replace(
         found,
-        observed_at=run.kept.timestamp() if run.kept else None,
+        observed_at=recorded_at,
+        recorded_quiet_seconds=None if has_newer_file else run.quiet_seconds,
         services=list_recorded_services(run),
         has_recorded_services=True,
         read_output=cache(partial(read_recorded_output, run, found.node_kind)),

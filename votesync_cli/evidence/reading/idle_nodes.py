@@ -8,7 +8,7 @@ from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.following import read_file_stamp
-from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS, is_running_client, measure_quiet_seconds
+from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS, is_running_client
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.printed_errors import find_main_error
 from votesync_cli.verify.conclusion import read_conclusion
@@ -22,8 +22,7 @@ def find_idle_nodes(run_evidence: RunEvidence) -> tuple[list[IdleNode], float]:
     services = run_evidence.services
     clients = [each for each in services if each.role == "client"]
     limit = STALL_SECONDS if clients and not any(map(is_running_client, clients)) else IDLE_SECONDS
-    quiet_seconds = measure_quiet_seconds(run_evidence.file, services, run_evidence.observed_at or 0.0)
-    if run_evidence.node_kind.is_built_in or quiet_seconds < limit:
+    if run_evidence.node_kind.is_built_in or run_evidence.read_quiet_seconds() < limit:
         return [], 0.0
     nodes = sorted((each for each in services if each.role == "node" and not has_ended(each)), key=lambda each: each.id)
     _, changed_ns = read_file_stamp(run_evidence.file)

@@ -37,7 +37,6 @@ from votesync_cli.cluster.engines.node_status import not_working_reason
 from votesync_cli.cluster.project.compose.differing_mounts import describe_differing_mounts
 from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.evidence.reading.connections import ServiceNetwork, build_service_table, find_obstacle
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.following import read_file_stamp
@@ -101,10 +100,9 @@ def describe_run(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessa
     yield from describe_failures(failures, names)
     if are_ours:
         return
-    seconds = measure_quiet_seconds(run_evidence.file, services, run_evidence.observed_at or 0.0)
     pause = Pause(
         run_evidence.file,
-        seconds,
+        run_evidence.read_quiet_seconds(),
         has_waiting_messages=bool(list_stalled(unanswered)),
         has_failures=bool(failures),
         services=services,
@@ -120,14 +118,6 @@ def describe_run(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessa
 def describe_stall(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage]) -> list[str]:
     """Return the sentences of `describe_run`, without quotes. Raises: OSError."""
     return [note.sentence for note in describe_run(run_evidence, unanswered)]
-
-
-def measure_quiet_seconds(file: Path, services: Iterable[ServiceState], now: float) -> float:
-    """Return for how long the file has not been written, and no service has been started."""
-    changes = [each.started_at for each in services if each.started_at and not each.restarts]
-    with suppress_and_log(FileNotFoundError, PermissionError):  # it appears late, and a container may keep it private
-        changes.append(file.stat().st_mtime)
-    return now - max(changes, default=now)
 
 
 def is_running_client(service: ServiceState) -> bool:

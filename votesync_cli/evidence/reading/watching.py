@@ -27,8 +27,8 @@ from votesync_cli.evidence.reading.stall import (
     is_running_client,
     list_stalled,
     make_run_note,
-    measure_quiet_seconds,
 )
+from votesync_cli.evidence.runs.activity import measure_quiet_seconds
 from votesync_cli.notes import Note
 
 _MAX_PATIENCE = 60.0  # seconds

@@ -24,6 +24,7 @@ from votesync_cli.cluster.project.node_kinds import PRINTED_FILE
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs.activity import Activity
 from votesync_cli.evidence.runs.extent import measure_extent
 from votesync_cli.evidence.runs.printed import read_printed_records
 from votesync_cli.evidence.runs.recorded_services import add_services, recorded_log_path
@@ -83,13 +84,13 @@ class CopyBudget:
 
 
 def gather_evidence(
-    engine: Engine, project: ComposeProject, run: Run, stage: Path, budget: CopyBudget, *, observed: Sequence[ServiceState]
+    engine: Engine, project: ComposeProject, run: Run, stage: Path, budget: CopyBudget, *, observed: Activity
 ) -> Run:
     """Copy all evidence to the directory `stage`. Return the run, updated with sizes, counts and what is missing.
 
     output.txt is measured first and copied last, so that it contains everything that the journals do.
 
-    Raises: VotesyncError if the engine cannot list the services, OSError.
+    Raises: VotesyncError, OSError.
     """
     history = project.shared_dir / project_files.HISTORY_DIR if project.services else None  # unknown without a compose file
     output = None
@@ -105,7 +106,7 @@ def gather_evidence(
     if history:
         _copy_files(history, "*.jsonl", stage, store.HISTORY, budget)
         _copy_files(history, recovery.RECOVERIES_FILE, stage, store.HISTORY, budget)
-    services = observed or engine.observe(project)
+    services = observed.services
     copy_logs(engine, project, services, stage, budget)
     for name in run.chaos:
         _copy_files(project.paths.chaos / name, "*", stage, f"{store.CHAOS}/{name}", budget)
@@ -131,6 +132,7 @@ def gather_evidence(
         node_names=project.name_recorded_nodes() or run.node_names,
         histories={path.name: length for path, length in histories.items()},
         size=size,
+        quiet_seconds=observed.quiet_seconds,
         messages=count.counts[BLOCK_START] if is_counted else None,
         rounds=count.counts[ROUND_END] if is_counted else None,
         copies=copies,

@@ -33,6 +33,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs.activity import Activity, observe_activity
 from votesync_cli.evidence.runs.file_copies import release_spare_copy
 from votesync_cli.evidence.runs.gather import CopyBudget, copy_logs, gather_evidence
 from votesync_cli.evidence.runs.recorded_services import add_services, recorded_log_path
@@ -112,7 +113,7 @@ def prepare_run_start(
     *,
     is_new_cluster: bool,
     old_compose: str | None = None,
-    observed: Sequence[ServiceState] = (),
+    observed: Activity | None = None,
 ) -> RunStart:
     """Note where the next run starts. Call this before `up` changes any service. `is_new_cluster` means that none exists yet.
 
@@ -129,7 +130,7 @@ def prepare_run_start(
 
 
 def _end_run_of_old_nodes(
-    engine: Engine, project: ComposeProject, now: datetime, old_compose: str | None, observed: Sequence[ServiceState]
+    engine: Engine, project: ComposeProject, now: datetime, old_compose: str | None, observed: Activity | None
 ) -> store.Run | None:
     """Record and end the run of the existing nodes. If Compose has started them, they have none yet, so open one first."""
     with store.warn_on_failure("the run is not recorded"):
@@ -257,7 +258,7 @@ def record_step(project: ComposeProject, step: Operation) -> None:
 # --- gathering ---
 
 
-def finish_run(engine: Engine, project: ComposeProject, observed: Sequence[ServiceState] = ()) -> store.Run | None:
+def finish_run(engine: Engine, project: ComposeProject, observed: Activity | None = None) -> store.Run | None:
     """Gather all evidence right before the services are removed, and end the run; None if that fails.
 
     If the services were stopped for that, `observed` is their state before.
@@ -265,10 +266,10 @@ def finish_run(engine: Engine, project: ComposeProject, observed: Sequence[Servi
     with store.warn_on_failure("the run is not recorded"):
         # If the directory was replaced by a backup, running nodes still write to the old one. Their logs then have rounds
         # that are not in the project's file. Mark these logs, so that `explain` does not show those rounds in a later run.
-        observed = observed or engine.observe(project)
-        unrelated = [service.service for service in observed if service.has_other_files]
+        observed = observed or observe_activity(engine, project)
+        unrelated = [service.service for service in observed.services if service.has_other_files]
         run = record_run(engine, project, end=True, observed=observed)
-        return store.write_run(replace(add_services(run, observed), cut_logs=(*run.cut_logs, *unrelated)))
+        return store.write_run(replace(add_services(run, observed.services), cut_logs=(*run.cut_logs, *unrelated)))
     return None
 
 
@@ -286,7 +287,7 @@ def record_run(
     *,
     end: bool = False,
     budget: CopyBudget | None = None,
-    observed: Sequence[ServiceState] = (),
+    observed: Activity | None = None,
 ) -> store.Run:
     """Gather all evidence into the open run, or a new one if none is open; `end` ends the run.
 
@@ -295,7 +296,7 @@ def record_run(
     run = store.current_run(project) or open_run(project, engine.name, {}, RunStart(store.now()))
     if not project.nodes:
         project = _read_recorded_project(project, run)
-        observed = ()  # that file may name more services
+        observed = None  # that file may name more services
     if end:
         release_spare_copy(project)  # the run's evidence may need the disk space of that copy
     with project_files.hold_lock(run.path / store.LOCK, LOCK_WAIT, f"Run {run.name} is being recorded"):
@@ -305,6 +306,7 @@ def record_run(
         stage = run.path / f"{store.STAGING_PREFIX}{os.getpid()}"
         stage.mkdir(exist_ok=True)
         try:
+            observed = observed or observe_activity(engine, project)
             gathered = gather_evidence(engine, project, run, stage, budget or CopyBudget.default(stage), observed=observed)
             _keep_longer_logs(run.path, stage)
             if earlier := _find_previous_recorded_run(project, run):

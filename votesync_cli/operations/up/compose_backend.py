@@ -28,6 +28,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import CommandFailed, TimedOut, VotesyncError
 from votesync_cli.evidence.runs import recorder
+from votesync_cli.evidence.runs.activity import observe_activity
 from votesync_cli.notes import format_quote
 from votesync_cli.operations.saving import create_service_files
 from votesync_cli.operations.sidecars import warn_of_sidecars
@@ -106,11 +107,12 @@ class ComposeBackend(Backend):
         """Stop the services that will be replaced, and record their run if nodes are among them. Open a run after the block."""
         leaving = [step for step in self.steps if step.kind in {"recreate", "remove"}]
         running = {each.service for each in self.before if each.live_state in ACTIVE_STATES}
+        activity = observe_activity(self.engine, self.project) if leaving else None  # a client may have ended during the build
         with self.monitor.pause_deadline():
             self._stop([step for step in leaving if step.service in running])
             report_activity("Recording the run" if leaving else "")
             begun = recorder.prepare_run_start(
-                self.engine, self.project, leaving, is_new_cluster=not self.before, observed=self.before
+                self.engine, self.project, leaving, is_new_cluster=not self.before, observed=activity
             )
             report_activity("")
         with recorder.open_run_afterwards(self.engine, self.project, options.to_record(), begun, lambda: self._after):

@@ -16,6 +16,7 @@ from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_cl
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.runs import recorder
+from votesync_cli.evidence.runs.activity import observe_activity
 from votesync_cli.operations.verification import CheckOptions, check_run
 from votesync_cli.views.tail import run_news
 
@@ -85,6 +86,38 @@ def test_a_file_that_has_stopped_growing_is_named_with_the_last_lines_also_after
     for said in running, removed:
         assert "node0 running I wait for node 1 node1 running - client0 running sent 3" in said
         assert "still running" not in said
+
+
+@pytest.mark.parametrize("command", ["verify", "report"])
+@pytest.mark.parametrize(("has_waiting_message", "word"), [(False, "DONE OR HANGS"), (True, "FAIL")])
+def test_a_recorded_run_still_shows_its_hang(lab, command, has_waiting_message, word):
+    if has_waiting_message:
+        lab.write(ROUNDS[:2], answered=2)
+        os.utime(lab.project.output, (time.time() - 90,) * 2)
+    else:
+        write(lab, 1, 2, age=90)
+    lab.remove_all()
+    lab.run("verify", "--run", "latest")
+    lab.run(command, "--run", "latest")
+    assert f"verdict {word}, by verify" in lab.run("runs", "show")
+
+
+@pytest.mark.parametrize("options", [(), ("--run", "latest")])
+@pytest.mark.parametrize(("age_before", "age_after", "has_hung"), [(90, 0, True), (0, 90, False)])
+def test_only_the_time_before_the_services_were_stopped_shows_a_hang(lab, options, age_before, age_after, has_hung):
+    write(lab, 1, 2, age=age_before)
+    observed = observe_activity(lab, lab.project)
+    write(lab, 1, 2, 3, age=age_after)  # a stop frees a lock, and may take long
+    recorder.finish_run(lab, lab.project, observed)
+    lab.services.clear()
+    assert ("had not grown for" in lab.run("verify", *options)) == has_hung
+
+
+def test_the_hang_of_a_recorded_run_says_nothing_about_a_newer_file(lab):
+    write(lab, 1, 2, age=90)
+    lab.remove_all()
+    write(lab, 1, 2, 3, age=-60)
+    assert "not grown" not in lab.run("verify")
 
 
 def test_a_file_need_not_grow_after_the_clients_have_finished(lab):

@@ -35,6 +35,7 @@ from votesync_cli.cluster.project.node_kinds import EDITED, HAND_WRITTEN, LINKED
 from votesync_cli.cluster.project.services import BUILT_IN
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.evidence.runs import extent, file_copies, gather, pack, recorder, sharing, store
+from votesync_cli.evidence.runs.activity import Activity
 from votesync_cli.evidence.runs.gather import CopyBudget
 from votesync_cli.evidence.runs.recorder import RunStart
 
@@ -621,7 +622,7 @@ def test_the_final_log_is_that_of_the_named_node_after_its_own_grace_period(tmp_
     ],
 )
 def test_a_run_has_the_services_as_they_were_before_they_were_stopped(lab, record):
-    run = record(make_engine(lab), lab, observed=[node_state(0, "exited", exit_code=3)])
+    run = record(make_engine(lab), lab, observed=Activity([node_state(0, "exited", exit_code=3)]))
     assert run.exit_codes == {0: 3}
 
 
