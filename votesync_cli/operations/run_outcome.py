@@ -127,8 +127,10 @@ def apply_facts(report: Report, facts: RunFacts) -> Report:
 
 
 def _recall_chaos(facts: RunFacts, run_evidence: RunEvidence) -> RunFacts:
-    """Add what `chaos` saw before it stopped the clients, unless the run has gone on since.
+    """Add what `chaos` saw, unless the run has gone on since.
 
+    The services count as `chaos` saw them if it has stopped some, or if they are gone. Otherwise they count as they are now,
+    since a node may have crashed or begun to hang after the test.
     A run that has finished under random faults is judged by its file, even if those had too little load.
     """
     rows = run_evidence.read_chaos_verdict()
@@ -141,6 +143,8 @@ def _recall_chaos(facts: RunFacts, run_evidence: RunEvidence) -> RunFacts:
             is_excused = chaos.has_repeated_clients and not facts.file.broken_rules
             minimum = chaos.minimum if chaos.delays_writes or chaos.stops_clients else 0
             chaos = chaos._replace(minimum=minimum, doubts=(), has_repeated_clients=is_excused, is_recalled=True)
+            has_stopped_services = chaos.has_started_nodes or (chaos.stops_clients and not state.needs_no_clients)
+            state = state if has_stopped_services or not run_evidence.services else facts.state
             # A report on the whole run repeats the failures as a broken rule.
             rules = {rule: text for rule, text in facts.file.broken_rules.items() if rule != "chaos" or not chaos.failures}
             return facts._replace(

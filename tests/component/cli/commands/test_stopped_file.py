@@ -149,6 +149,32 @@ def test_the_run_keeps_its_conclusion_for_every_display(lab):
     assert on_page["text"].startswith("Possible mistake: a printed a traceback")
 
 
+def pass_slow_test(lab, **changes):
+    """Store the result of a test at whose end the nodes still wrote."""
+    os.utime(lab.project.output)
+    totals = read_json(lab, "verify")
+    chaos = SLOW._replace(ending="writing without rounds", ended_at=time.time(), stops_clients=True, **changes)
+    facts = RunFacts.from_json(totals["facts"])._replace(chaos=chaos)
+    file = store.current_run(lab.project).path / store.VERDICT
+    file.write_text(json.dumps(store.read_json(file) | {"chaos": [totals | {"facts": facts.to_json(), "seed": 1}]}), "utf-8")
+    assert read_json(lab, "verify")["word"] == "PASS"
+
+
+def test_a_hang_after_a_passed_test_is_shown_also_after_down(lab):
+    pass_slow_test(lab)
+    os.utime(lab.project.output, (time.time() - 100,) * 2)
+    assert read_json(lab, "verify")["heading"] == "No two writers were seen, and the run is either done or hangs"
+    lab.remove_all()
+    assert read_json(lab, "verify", "--run", "latest")["word"] == "DONE OR HANGS"
+
+
+@pytest.mark.parametrize(("has_started_nodes", "word"), [(False, "POSSIBLE MISTAKE"), (True, "PASS")])
+def test_a_crash_after_a_passed_test_counts_unless_the_test_has_stopped_the_nodes(lab, has_started_nodes, word):
+    pass_slow_test(lab, has_started_nodes=has_started_nodes)
+    lab.end(0, 1)
+    assert read_json(lab, "verify")["word"] == word
+
+
 def test_a_run_of_0_18_0_shows_what_chaos_concluded(lab):
     print_lines(lab, DIED)
     totals = read_json(lab, "verify")
