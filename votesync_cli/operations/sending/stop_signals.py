@@ -30,6 +30,7 @@ class StopRequest:
         self.is_overdue = False
         self._is_interruptible = False
         self._waits_for_lines = False
+        self._has_announced_wait = False
         self._previous_handlers: dict[int, Any] = {}
 
     @contextlib.contextmanager
@@ -95,6 +96,7 @@ class StopRequest:
         if self._is_interruptible and is_due:
             self._is_interruptible = False
             raise KeyboardInterrupt
-        if self._is_interruptible and self.signal == signal.SIGINT:
+        if self._is_interruptible and self.signal == signal.SIGINT and not self._has_announced_wait:
+            self._has_announced_wait = True
             with suppress_and_log(RuntimeError):  # the signal has interrupted another write to stderr
                 print_progress("Waiting for the lines that are on their way. Press Ctrl-C again to stop at once.")

@@ -210,3 +210,14 @@ def test_a_number_that_leaves_a_gap_is_not_suggested_again():
     assert result.errors[-1].endswith(
         "last number of the session, pass the input from line 1 on to `votesync send --session s`."
     )
+
+
+def test_one_ctrl_c_announces_the_wait_once():
+    stop = StopRequest()
+    said = []
+    with redirect_progress(said.append), stop.listening():
+        with stop.interruptible(waits_for_lines=True):
+            signal.raise_signal(signal.SIGINT)
+        with stop.interruptible(waits_for_lines=True):
+            assert not stop.is_overdue
+    assert said == ["Waiting for the lines that are on their way. Press Ctrl-C again to stop at once."]
