@@ -16,7 +16,7 @@ from votesync_cli.cluster.project.dependencies import DependencyGraph
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.result import plural
 from votesync_cli.verify.findings import join_names
-from votesync_cli.verify.run_facts import Ending
+from votesync_cli.verify.run_facts import STILL_WRITING, Ending
 
 _LEASE_LIMITS = "The test used a lease, which sees no reads, no renames, and no writes to a file that stays open."
 
@@ -68,7 +68,7 @@ def list_gaps(coverage: Coverage, project: ComposeProject, delays: Sequence[Faul
         yield f"{plural(len(reasons), 'pause')} failed: {reasons[0]}"
     if count := coverage.test.plan.count_long_delays():
         remedy = f"let the {'clients send' if project.clients else 'nodes write'} more"
-        remedy = "raise --for" if ending == "writing" else remedy
+        remedy = "raise --for" if ending in STILL_WRITING else remedy
         yield f"The test ended before {count} of its longer delays. To get those too, {remedy}."
 
 
@@ -77,7 +77,7 @@ def _list_untested_writers(coverage: Coverage, project: ComposeProject, ending: 
     writers = [coverage.names.get(node, node) for node in coverage.list_rivals()]
     if len(writers) == 1 and not project.node_kind.is_built_in:
         yield f"Only {writers[0]} wrote to {project.output.name} while the nodes ran."
-        if ending == "writing" and len(coverage.names) > 1:
+        if ending in STILL_WRITING and len(coverage.names) > 1:
             yield "If the other nodes write later, raise --for."
         mounting = "" if len(coverage.names) > 1 else "mount the file in each node, and "
         yield f"To test the nodes' turns, {mounting}let each node write to the file itself within its critical section."

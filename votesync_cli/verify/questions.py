@@ -13,7 +13,7 @@ from typing import NamedTuple
 from votesync_cli.result import plural
 from votesync_cli.verify.answers import Question, Reply
 from votesync_cli.verify.findings import join_names
-from votesync_cli.verify.run_facts import ChaosFacts, FileFacts, IdleNode, RunFacts
+from votesync_cli.verify.run_facts import STILL_WRITING, ChaosFacts, FileFacts, IdleNode, RunFacts
 
 _HARMLESS_OPENS = "That is correct only if your nodes open the file before their turn, or lock it with flock"
 _HARMLESS_WRITES = "That is correct only if your nodes may write to this file outside their turn"
@@ -457,7 +457,7 @@ def _describe_shortage(facts: RunFacts, chaos: ChaosFacts) -> str:
             return _make_clause(chaos.gaps[0])  # the run has seen whether the file changed, and why no write was held
         if chaos.has_awaited_download:
             remedy = "The test had to wait for the download of an image. Add --fresh"
-        return f"{shortage}. {'Raise --for' if chaos.ending == 'writing' else remedy}"
+        return f"{shortage}. {'Raise --for' if chaos.ending in STILL_WRITING else remedy}"
     if chaos.has_histories:
         return ""
     if chaos.ending != "writing" and not chaos.tested:
@@ -480,7 +480,7 @@ def _describe_missing_load(file: FileFacts, chaos: ChaosFacts) -> str:
         count = min(count, *counts)
     if count >= chaos.minimum:
         return "" if chaos.tested or chaos.untested else f"no {chaos.noun} could be injected"
-    remedy = "Let each client send more" + (" in that time, or raise --for" if chaos.ending == "writing" else "")
+    remedy = "Let each client send more" + (" in that time, or raise --for" if chaos.ending in STILL_WRITING else "")
     return f"a client got {plural(count, 'message')} written during this test, and a verdict needs {chaos.minimum}. {remedy}"
 
 

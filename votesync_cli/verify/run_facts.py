@@ -13,6 +13,7 @@ from votesync_cli.verify.wording import NEEDS_ON_BLOCKS
 
 # What the nodes and their clients did after the last fault.
 Ending = Literal["writing", "writing without rounds", "finished", "stalled", "crashed"]
+STILL_WRITING: tuple[Ending, ...] = ("writing", "writing without rounds")  # a longer test would have seen more writes
 
 # The values of `Report.malformed` that no format explains, each as a broken rule.
 _DAMAGE = {

@@ -8,7 +8,7 @@ import pytest
 from votesync_cli.chaos.lease import Lease
 from votesync_cli.chaos.slow_gaps import Coverage, list_gaps
 from votesync_cli.chaos.slow_machine import SlowTest
-from votesync_cli.chaos.slow_plan import SlowPlan
+from votesync_cli.chaos.slow_plan import SlowPlan, draw_delays
 from votesync_cli.cluster.project.dependencies import COMPLETED, DependencyGraph
 
 PROJECT = SimpleNamespace(output=Path("visits.log"), node_kind=SimpleNamespace(is_built_in=False), clients=())
@@ -82,3 +82,12 @@ def test_a_writer_that_never_ran_beside_another_one_was_not_compared(writers, jo
 
 def test_a_traced_test_of_all_nodes_has_no_gap():
     assert describe("ab")[1] == ""
+
+
+@pytest.mark.parametrize(("ending", "needs_time"), [("writing", True), ("writing without rounds", True), ("stalled", False)])
+def test_nodes_that_still_write_need_a_longer_test(ending, needs_time):
+    coverage, _ = describe("a")
+    coverage.test.plan.pending = draw_delays(1, 2)
+    gaps = " ".join(list_gaps(coverage, PROJECT, (), ending))
+    assert ("If the other nodes write later, raise --for." in gaps) == needs_time
+    assert ("To get those too, raise --for." in gaps) == needs_time

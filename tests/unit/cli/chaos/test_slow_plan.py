@@ -85,6 +85,7 @@ RUNS = {
         "writes were not tested. The file stays open",
     ),
     "a short --for": (ROUNDS, {"tested": 1}, "not-tested", "Raise --for"),
+    "a short --for and a counter": (OWN, {"tested": 1, "ending": "writing without rounds"}, "not-tested", "Raise --for"),
     "clients that never exit": (ROUNDS, STALLED | {"calm_messages": 60}, "no-mistake", "more to send, both runs hung"),
     "a hang": (ROUNDS, STALLED | {"calm_messages": 90}, "not-finished", "wrote 90"),
     "the calm run was cut short": (ROUNDS, STALLED | {"calm_messages": 30}, "not-finished", "the file stopped"),
