@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from math import inf
 
@@ -129,28 +129,40 @@ def apply_facts(report: Report, facts: RunFacts) -> Report:
 def _recall_chaos(facts: RunFacts, run_evidence: RunEvidence) -> RunFacts:
     """Add what `chaos` saw, unless the run has gone on since.
 
-    The services count as `chaos` saw them if it has stopped some, or if they are gone. Otherwise they count as they are now,
-    since a node may have crashed or begun to hang after the test.
+    A node may crash or begin to hang after the test, so the services count as they are now. But once `chaos` or the user has
+    stopped some, even correct nodes may crash. The services then count as the last check before that saw them.
     A run that has finished under random faults is judged by its file, even if those had too little load.
     """
-    rows = run_evidence.read_chaos_verdict()
-    if not (rows and facts.file.most_messages):
+    verdict = run_evidence.read_verdict_of_services()
+    if not (verdict.chaos and facts.file.most_messages):
         return facts
     with suppress_and_log(KeyError, TypeError):  # another version has stored no facts, or other ones
-        file, state, chaos, _, expected, _ = RunFacts.from_json(rows[-1]["facts"])
+        stored = verdict.chaos[-1]["facts"]
+        file, state, chaos, _, expected, _ = RunFacts.from_json(
+            stored | {"state": verdict.state_after_chaos or stored["state"]}
+        )
         started_at = max((each.started_at or 0 for each in run_evidence.services if not each.restarts), default=0)
         if chaos and started_at <= chaos.ended_at and (chaos.stops_clients or file.size == facts.file.size):
             is_excused = chaos.has_repeated_clients and not facts.file.broken_rules
             minimum = chaos.minimum if chaos.delays_writes or chaos.stops_clients else 0
             chaos = chaos._replace(minimum=minimum, doubts=(), has_repeated_clients=is_excused, is_recalled=True)
             has_stopped_services = chaos.has_started_nodes or (chaos.stops_clients and not state.needs_no_clients)
-            state = state if has_stopped_services or not run_evidence.services else facts.state
+            state = state if has_stopped_services or _may_have_been_stopped(run_evidence.services) else facts.state
             # A report on the whole run repeats the failures as a broken rule.
             rules = {rule: text for rule, text in facts.file.broken_rules.items() if rule != "chaos" or not chaos.failures}
             return facts._replace(
                 file=facts.file._replace(broken_rules=rules), state=state, chaos=chaos, expected_messages=expected
             )
     return facts
+
+
+def _may_have_been_stopped(services: Sequence[ServiceState]) -> bool:
+    """Return whether the services are gone, or one has ended as it would after a stop.
+
+    A node may handle the signal, and exit with 0.
+    """
+    ended = (each for each in services if has_ended(each) and not has_crashed(each))
+    return not services or any(each.role == "node" or each.exit_code for each in ended)
 
 
 def _was_calm(run_evidence: RunEvidence) -> bool:

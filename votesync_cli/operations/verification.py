@@ -117,6 +117,9 @@ def conclude_run(checked: CheckedRun, options: CheckOptions, *, is_about_run: bo
     report = add_outcome(whole if is_about_run else report, run_evidence, evidence, can_advise=options.can_advise)
     # A start that has failed is no part of the run, and a check of the file alone may know less than earlier ones.
     if report.conclusion and not report.failed_start and report.failed == whole.failed:
+        facts = report.outcome_fields["facts"]
+        if facts["chaos"]:
+            verdict = replace(verdict, state_after_chaos=facts["state"])
         _save_verdict(run_evidence, verdict.with_conclusion(report.conclusion.to_json(), store.now()), options)
     return report
 

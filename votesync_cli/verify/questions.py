@@ -235,10 +235,10 @@ def _check_end_of_chaos(facts: RunFacts, chaos: ChaosFacts) -> Findings:
         yield Finding(Reply.PROBABLY_NOT, text, Severity.UNFINISHED)
     elif _has_file_stopped(facts, chaos):
         yield _check_stop(facts, chaos)
-    elif chaos.ending == "stalled" and _may_be_done(facts, chaos):
-        yield Finding(Reply.NOT_TESTED, "the file has stopped growing. If the nodes had more to write, the run hangs")
     elif is_within_round:
         yield Finding(Reply.NOT_TESTED, "chaos has stopped the clients within a round", Severity.UNFINISHED)
+    elif (chaos.ending == "stalled" or may_hang(facts)) and _may_be_done(facts, chaos):
+        yield Finding(Reply.NOT_TESTED, "the file has stopped growing. If the nodes had more to write, the run hangs")
 
 
 def _has_file_stopped(facts: RunFacts, chaos: ChaosFacts) -> bool:

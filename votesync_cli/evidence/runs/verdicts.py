@@ -38,6 +38,7 @@ class RunVerdict:
     by: str = ""
     at: str = ""
     conclusion: Row = field(default_factory=dict)  # for `read_conclusion`; that of the last check, until the file changes
+    state_after_chaos: Row = field(default_factory=dict)  # the `RunState` on which the last check after `chaos` has rested
 
     @property
     def word(self) -> str:
@@ -65,7 +66,7 @@ class RunVerdict:
         elif _find_totals(self.chaos).get("verdict") == "FAIL":
             return self  # other faults say nothing about those that the cluster did not survive
         else:
-            merged = replace(self, chaos=new_rows, conclusion=_pick_conclusion(_find_totals(new_rows)))
+            merged = replace(self, chaos=new_rows, conclusion=_pick_conclusion(_find_totals(new_rows)), state_after_chaos={})
         if merged.word != _find_totals(new_rows).get("verdict") and merged.conclusion in ({}, self.conclusion):
             return merged
         return replace(merged, by=command, at=store.iso_time(moment))
@@ -92,7 +93,12 @@ class RunVerdict:
     def to_json(self) -> dict[str, Any]:
         """Return the contents of `verdict.json`; nothing if the run was never checked."""
         head = {"verdict": self.word, "by": self.by, "at": self.at, "sha256": self.sha256}
-        body = {"verify": self.verify, "chaos": self.chaos, "conclusion": self.conclusion}
+        body = {
+            "verify": self.verify,
+            "chaos": self.chaos,
+            "conclusion": self.conclusion,
+            "state_after_chaos": self.state_after_chaos,
+        }
         return {key: value for key, value in {**head, **body}.items() if value}
 
 
@@ -142,7 +148,9 @@ def read_verdict(directory: Path) -> RunVerdict:
     sha256, by, at = (str(data.get(key) or "") for key in ("sha256", "by", "at"))
     chaos = _select_rows(data.get("chaos"))
     fields = data.get("conclusion") or _find_conclusion_of_chaos(chaos, verify)
-    return RunVerdict(verify, chaos, sha256, by, at, _pick_conclusion(fields) if isinstance(fields, dict) else {})
+    conclusion = _pick_conclusion(fields) if isinstance(fields, dict) else {}
+    state = data.get("state_after_chaos")
+    return RunVerdict(verify, chaos, sha256, by, at, conclusion, state if isinstance(state, dict) else {})
 
 
 def _pick_conclusion(totals: Row) -> Row:

@@ -163,7 +163,9 @@ def pass_slow_test(lab, **changes):
 def test_a_hang_after_a_passed_test_is_shown_also_after_down(lab):
     pass_slow_test(lab)
     os.utime(lab.project.output, (time.time() - 100,) * 2)
-    assert read_json(lab, "verify")["heading"] == "No two writers were seen, and the run is either done or hangs"
+    totals = read_json(lab, "verify")
+    assert totals["heading"] == "No two writers were seen, and the run is either done or hangs"
+    assert totals["answers"][0]["answer"] == "not tested"
     lab.remove_all()
     assert read_json(lab, "verify", "--run", "latest")["word"] == "DONE OR HANGS"
 
@@ -173,6 +175,23 @@ def test_a_crash_after_a_passed_test_counts_unless_the_test_has_stopped_the_node
     pass_slow_test(lab, has_started_nodes=has_started_nodes)
     lab.end(0, 1)
     assert read_json(lab, "verify")["word"] == word
+
+
+@pytest.mark.parametrize("exit_code", [0, 137, 143])
+def test_a_crash_after_the_user_has_stopped_another_node_leaves_the_pass(lab, exit_code):
+    pass_slow_test(lab)
+    lab.end(0, exit_code)
+    lab.end(1, 1)
+    assert read_json(lab, "verify")["word"] == "PASS"
+
+
+def test_a_crash_after_a_passed_test_is_kept_when_compose_removes_the_containers(lab):
+    pass_slow_test(lab)
+    lab.end(0, 1)
+    lab.run("verify")
+    lab.services.clear()
+    lab.project.output.write_bytes(b"a\nb\n" * 4)  # the other node wrote until it was removed
+    assert [read_json(lab, "verify")["word"] for _ in range(2)] == ["POSSIBLE MISTAKE"] * 2
 
 
 def test_a_run_of_0_18_0_shows_what_chaos_concluded(lab):
