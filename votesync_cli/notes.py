@@ -29,6 +29,7 @@ class UnansweredMessage(NamedTuple):
     seconds: float | None
     is_given_up: bool = False  # its client has finished, or has got the answer to a later message
     block: tuple[bytes, bytes, bytes] = (b"", b"", b"")  # its session, time and text; only the checker reads them
+    sent_at: float = 0.0  # in Unix seconds; 0 if that is not known
 
 
 class ServiceTable(NamedTuple):

@@ -33,7 +33,7 @@ def _find_in_session(history: SessionHistory, now: float | None) -> Iterator[Una
             seconds = max(0.0, until - sent_at / 1e6)
         if is_given_up or seconds is None or seconds >= MIN_WAIT_SECONDS:
             block = (history.name, b"%d" % history.times[index], history.sent(index).text)
-            yield UnansweredMessage(history.name, seq, history.nodes[index], seconds, is_given_up, block)
+            yield UnansweredMessage(history.name, seq, history.nodes[index], seconds, is_given_up, block, (sent_at or 0) / 1e6)
 
 
 def drop_written(blocks: set[Block], batch: BlockBatch) -> None:

@@ -79,6 +79,7 @@ class RunEvidence:
     observed_at: float | None = None  # when the evidence was found or recorded, in Unix seconds
     services: Sequence[ServiceState] = ()  # as they were then
     has_recorded_services: bool = False  # `services` come from the record of a run, and not from the engine
+    stopped_at: float | None = None  # from that record: the Unix time after which the services may have been stopped
     recorded_quiet_seconds: float | None = None  # from that record, if it has them and the file is still that of the run
     read_output: Callable[[ServiceState], Sequence[str]] = lambda _: ()  # the lines that may show why one of them failed
     notes: Sequence[str] = ()  # where evidence comes from, and what was not recorded

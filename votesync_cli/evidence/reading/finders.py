@@ -205,6 +205,7 @@ def _add_end_of_run(found: RunEvidence, run: store.Run) -> RunEvidence:
     return replace(
         found,
         observed_at=recorded_at,
+        stopped_at=run.observed_at,
         recorded_quiet_seconds=None if has_newer_file else run.quiet_seconds,
         services=list_recorded_services(run),
         has_recorded_services=True,

@@ -103,7 +103,7 @@ def describe_run(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessa
     pause = Pause(
         run_evidence.file,
         run_evidence.read_quiet_seconds(),
-        has_waiting_messages=bool(list_stalled(unanswered)),
+        has_waiting_messages=bool(list_stalled(unanswered)) or _had_waited_long(unanswered, run_evidence.stopped_at),
         has_failures=bool(failures),
         services=services,
         read_output=read_output,
@@ -134,6 +134,13 @@ def has_finished_unwritten(project: ComposeProject, services: Iterable[ServiceSt
 def list_stalled(unanswered: Iterable[UnansweredMessage]) -> list[UnansweredMessage]:
     """Return the messages for which a client still waits, and has waited long."""
     return [each for each in unanswered if not each.is_given_up and (each.seconds or 0) >= STALL_SECONDS]
+
+
+def _had_waited_long(unanswered: Iterable[UnansweredMessage], stopped_at: float | None) -> bool:
+    """Return whether a client had waited long before the services were stopped. The stop itself makes a client give up."""
+    if stopped_at is None:
+        return False
+    return any(each.sent_at + STALL_SECONDS <= stopped_at <= each.sent_at + (each.seconds or 0) for each in unanswered)
 
 
 def describe_unanswered(unanswered: Sequence[UnansweredMessage], noun: str) -> Iterator[Note]:

@@ -13,9 +13,10 @@ from votesync_cli.debug_log import suppress_and_log
 
 
 class Activity(NamedTuple):
-    """How a run stands at one moment. `quiet_seconds` is None if that is not known."""
+    """How a run stands at the Unix time `observed_at`. `quiet_seconds` is None if that is not known."""
 
     services: Sequence[ServiceState]
+    observed_at: float | None = None
     quiet_seconds: float | None = None
 
 
@@ -25,10 +26,11 @@ def observe_activity(engine: Engine, project: ComposeProject, services: Sequence
     Call this before the services are stopped: that takes time, and nodes that hang may write again once one of them has ended.
     """
     services = services or engine.observe(project)
+    now = time.time()
     if project.nodes and not engine.hosts:  # the local copy of another host's file may be out of date
         with suppress_and_log(OSError):
-            return Activity(services, round(measure_quiet_seconds(project.output, services, time.time()), 3))
-    return Activity(services)
+            return Activity(services, now, round(measure_quiet_seconds(project.output, services, now), 3))
+    return Activity(services, now)
 
 
 def measure_quiet_seconds(file: Path, services: Iterable[ServiceState], now: float) -> float:

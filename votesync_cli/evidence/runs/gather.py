@@ -132,6 +132,7 @@ def gather_evidence(
         node_names=project.name_recorded_nodes() or run.node_names,
         histories={path.name: length for path, length in histories.items()},
         size=size,
+        observed_at=observed.observed_at,
         quiet_seconds=observed.quiet_seconds,
         messages=count.counts[BLOCK_START] if is_counted else None,
         rounds=count.counts[ROUND_END] if is_counted else None,

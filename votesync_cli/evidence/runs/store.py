@@ -74,7 +74,7 @@ _PARSERS: dict[str, Callable[[Any], object]] = {  # for `run.json`; importing ms
     "node_names": lambda names: {int(node): str(name) for node, name in names.items()},
     "exit_codes": lambda codes: {int(node): None if code is None else int(code) for node, code in codes.items()},
     "services": lambda rows: tuple(map(_parse_service, rows)),
-    "quiet_seconds": float,
+    **dict.fromkeys(("observed_at", "quiet_seconds"), float),
     "containers": lambda ids: {name: str(container) for name, container in ids.items()},
     "starts": lambda rows: tuple(map(Start.from_json, rows)),
     "copies": lambda sizes: {int(node): int(size) for node, size in sizes.items()},
@@ -115,7 +115,8 @@ class Run:
     declared_file: str = ""  # its path in the project, if the user has declared it; the copy is still called output.txt
     exit_codes: Mapping[int, int | None] = field(default_factory=dict)  # of the nodes that had ended before the run did
     services: tuple[Mapping[str, Any], ...] = ()  # the nodes, and the others that had ended; not recorded before 0.11.0
-    quiet_seconds: float | None = None  # since the last write, when the `services` were observed; not recorded before 0.19.0
+    observed_at: float | None = None  # the Unix time of the `services`; not recorded before 0.19.0
+    quiet_seconds: float | None = None  # from the last write until then
     starts: tuple[Start, ...] = ()  # oldest first; versions up to 0.13.0 did not record them
     containers: Mapping[str, str] = field(default_factory=dict)  # of the nodes with which `up` began it, by service
     has_other_nodes: bool = False  # some of those were replaced without votesync, and their logs with them

@@ -9,14 +9,14 @@ import pytest
 
 from tests.support.cli import votesync
 from tests.support.printing_nodes import NODE, ROUNDS, TRACEBACK, open_nodes, start_project
-from tests.support.verify_builders import file_of
+from tests.support.verify_builders import file_of, history_lines
 from votesync_cli.cluster.engines import node_status
 from votesync_cli.cluster.engines.base import ContainerFacts, LogLine
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_line
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.runs import recorder
-from votesync_cli.evidence.runs.activity import observe_activity
+from votesync_cli.evidence.runs.activity import Activity, observe_activity
 from votesync_cli.operations.verification import CheckOptions, check_run
 from votesync_cli.views.tail import run_news
 
@@ -111,6 +111,17 @@ def test_only_the_time_before_the_services_were_stopped_shows_a_hang(lab, option
     recorder.finish_run(lab, lab.project, observed)
     lab.services.clear()
     assert ("had not grown for" in lab.run("verify", *options)) == has_hung
+
+
+@pytest.mark.parametrize(("gives_up_in", "word"), [(0, "FAIL"), (-20, "UNFINISHED")])
+def test_a_client_that_gives_up_only_because_it_is_stopped_had_waited(lab, gives_up_in, word):
+    lab.write(ROUNDS[:2], answered=2, age=30)
+    for history in (lab.project.shared_dir / "history").iterdir():
+        with history.open("a", encoding="utf-8") as stream:
+            print(json.dumps(history_lines(ROUNDS, history.stem[-1])[-1] | {"ts": time.time() + gives_up_in}), file=stream)
+    recorder.finish_run(lab, lab.project, Activity(lab.observe(lab.project), time.time() - 10, quiet_seconds=8))
+    totals = json.loads(votesync(lab.project.directory, "verify", "--run", "latest", "--json").stdout.splitlines()[-1])
+    assert totals["word"] == word
 
 
 def test_the_hang_of_a_recorded_run_says_nothing_about_a_newer_file(lab):
