@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from math import inf
 
@@ -129,8 +129,6 @@ def apply_facts(report: Report, facts: RunFacts) -> Report:
 def _recall_chaos(facts: RunFacts, run_evidence: RunEvidence) -> RunFacts:
     """Add what `chaos` saw, unless the run has gone on since.
 
-    A node may crash or begin to hang after the test, so the services count as they are now. But once `chaos` or the user has
-    stopped some, even correct nodes may crash. The services then count as the last check before that saw them.
     A run that has finished under random faults is judged by its file, even if those had too little load.
     """
     verdict = run_evidence.read_verdict_of_services()
@@ -147,7 +145,8 @@ def _recall_chaos(facts: RunFacts, run_evidence: RunEvidence) -> RunFacts:
             minimum = chaos.minimum if chaos.delays_writes or chaos.stops_clients else 0
             chaos = chaos._replace(minimum=minimum, doubts=(), has_repeated_clients=is_excused, is_recalled=True)
             has_stopped_services = chaos.has_started_nodes or (chaos.stops_clients and not state.needs_no_clients)
-            state = state if has_stopped_services or _may_have_been_stopped(run_evidence.services) else facts.state
+            if run_evidence.services and not has_stopped_services:
+                state = _update_state(state, facts.state, run_evidence.services)
             # A report on the whole run repeats the failures as a broken rule.
             rules = {rule: text for rule, text in facts.file.broken_rules.items() if rule != "chaos" or not chaos.failures}
             return facts._replace(
@@ -156,13 +155,18 @@ def _recall_chaos(facts: RunFacts, run_evidence: RunEvidence) -> RunFacts:
     return facts
 
 
-def _may_have_been_stopped(services: Sequence[ServiceState]) -> bool:
-    """Return whether the services are gone, or one has ended as it would after a stop.
+def _update_state(earlier: RunState, current: RunState, services: Iterable[ServiceState]) -> RunState:
+    """Return the state after a test, since a node may have crashed or begun to hang since the `earlier` check.
 
-    A node may handle the signal, and exit with 0.
+    Even a correct node may crash when the user stops another service. So if that may have happened, a new error is only a
+    doubt. A node that has exited with 0 may have finished, or may have handled the signal.
     """
     ended = (each for each in services if has_ended(each) and not has_crashed(each))
-    return not services or any(each.role == "node" or each.exit_code for each in ended)
+    if not any(each.role == "node" or each.exit_code for each in ended):
+        return current
+    idle = current if current.idle_nodes else earlier
+    late_problems = [problem for problem in current.problems if problem not in earlier.problems]
+    return earlier._replace(idle_nodes=idle.idle_nodes, written_at=idle.written_at, late_problems=late_problems)
 
 
 def _was_calm(run_evidence: RunEvidence) -> bool:

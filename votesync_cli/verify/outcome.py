@@ -47,7 +47,7 @@ def decide_outcome(facts: RunFacts) -> Conclusion:
     is_calm_lock = outcome is Outcome.ORDER_NOT_TESTED and facts.file.is_of_lock and not facts.chaos
     is_idle = _is_done_or_hanging(severity, facts)
     word = choose_word(Outcome.NO_MISTAKE if is_calm_lock else outcome, answers, may_hang=is_idle)
-    if word is Word.PASS and facts.state.restart_errors:
+    if word is Word.PASS and (facts.state.restart_errors or facts.state.late_problems):
         word = Word.PARTLY_TESTED
     heading = _choose_heading(severity, word, answers, facts, is_calm_lock=is_calm_lock)
     text = "; ".join(_list_clauses(severity, answers, findings))

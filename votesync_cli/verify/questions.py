@@ -85,6 +85,10 @@ def check_running(facts: RunFacts) -> Findings:
     else:
         yield from _check_calm_end(facts)
     yield from (Finding(Reply.PROBABLY_NOT, problem, Severity.SIGN) for problem in _list_errors(facts))
+    for problem in state.late_problems:
+        yield Finding(
+            Reply.NOT_TESTED, f"{problem} since the test. That is a mistake unless a stop of another service caused it"
+        )
     # The error may be older than the test, or a node's way to wait for its peers. So it leaves the exit code alone.
     if state.restart_errors and chaos:
         yield from (Finding(Reply.NOT_TESTED, error) for error in state.restart_errors)

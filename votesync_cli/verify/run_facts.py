@@ -97,6 +97,7 @@ class RunState(NamedTuple):
     idle_nodes: Sequence[IdleNode] = ()
     written_at: float = 0.0  # the Unix time of the last write by anybody, if there are `idle_nodes`
     restart_errors: Sequence[str] = ()  # a clause for each error of nodes that their `restart` policy has started again
+    late_problems: Sequence[str] = ()  # failures after the end of `chaos`, which a stop of another service may have caused
 
 
 class ChaosFacts(NamedTuple):

@@ -178,11 +178,23 @@ def test_a_crash_after_a_passed_test_counts_unless_the_test_has_stopped_the_node
 
 
 @pytest.mark.parametrize("exit_code", [0, 137, 143])
-def test_a_crash_after_the_user_has_stopped_another_node_leaves_the_pass(lab, exit_code):
+def test_a_crash_that_a_stop_may_have_caused_is_neither_a_pass_nor_a_mistake(lab, exit_code):
     pass_slow_test(lab)
     lab.end(0, exit_code)
-    lab.end(1, 1)
     assert read_json(lab, "verify")["word"] == "PASS"
+    lab.end(1, 1)
+    totals = read_json(lab, "verify")
+    assert (totals["word"], totals["answers"][0]["answer"]) == ("PARTLY TESTED", "not tested")
+    assert "a node has crashed since the test" in totals["outcome_sentence"]
+    lab.services.clear()
+    assert read_json(lab, "verify")["word"] == "PARTLY TESTED"
+
+
+def test_a_hang_after_a_passed_test_is_shown_although_one_node_has_finished(lab):
+    pass_slow_test(lab)
+    lab.change("a", state="exited", exit_code=0, may_finish=True)
+    os.utime(lab.project.output, (time.time() - 100,) * 2)
+    assert read_json(lab, "verify")["word"] == "DONE OR HANGS"
 
 
 def test_a_crash_after_a_passed_test_is_kept_when_compose_removes_the_containers(lab):
