@@ -23,7 +23,7 @@ from votesync_cli.evidence.reading.earlier_runs import read_vote_logs
 from votesync_cli.evidence.reading.earlier_starts import find_last_start
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
 from votesync_cli.evidence.reading.sections import read_printed_sections
-from votesync_cli.evidence.reading.stall import describe_run
+from votesync_cli.evidence.reading.stall import describe_run, had_waited_long
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs
@@ -53,6 +53,8 @@ def check_with_own_votes(
     """
     unanswered = find_unanswered(evidence.histories, run_evidence.observed_at)
     absent = {message.block for message in unanswered if message.is_given_up}
+    # A stop may free a lock, so that the other nodes still write what had hung until then.
+    stalled = {message.block for message in unanswered if had_waited_long(message, run_evidence.stopped_at)}
     report = _check_once(run_evidence, evidence, progress, [partial(drop_written, absent)])
     if own_evidence := _drop_other_histories(run_evidence, evidence, report):
         own_report = _check_once(run_evidence, own_evidence, None, ())
@@ -60,7 +62,8 @@ def check_with_own_votes(
             report = own_report
             evidence = own_evidence
     # A message that was written after its client had given up keeps nobody waiting.
-    unanswered = [message for message in unanswered if not message.is_given_up or message.block in absent]
+    waiting = absent | stalled
+    unanswered = [message for message in unanswered if not message.is_given_up or message.block in waiting]
     failed_clients = sum(each.role == "client" and has_crashed(each) for each in run_evidence.services)
     report = replace(report, unanswered=len(unanswered), failed_clients=failed_clients)
     return add_notes(report, *describe_run(run_evidence, unanswered)), evidence

@@ -100,10 +100,11 @@ def describe_run(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessa
     yield from describe_failures(failures, names)
     if are_ours:
         return
+    had_waited = any(had_waited_long(message, run_evidence.stopped_at) for message in unanswered)
     pause = Pause(
         run_evidence.file,
         run_evidence.read_quiet_seconds(),
-        has_waiting_messages=bool(list_stalled(unanswered)) or _had_waited_long(unanswered, run_evidence.stopped_at),
+        has_waiting_messages=bool(list_stalled(unanswered)) or had_waited,
         has_failures=bool(failures),
         services=services,
         read_output=read_output,
@@ -136,11 +137,9 @@ def list_stalled(unanswered: Iterable[UnansweredMessage]) -> list[UnansweredMess
     return [each for each in unanswered if not each.is_given_up and (each.seconds or 0) >= STALL_SECONDS]
 
 
-def _had_waited_long(unanswered: Iterable[UnansweredMessage], stopped_at: float | None) -> bool:
-    """Return whether a client had waited long before the services were stopped. The stop itself makes a client give up."""
-    if stopped_at is None:
-        return False
-    return any(each.sent_at + STALL_SECONDS <= stopped_at <= each.sent_at + (each.seconds or 0) for each in unanswered)
+def had_waited_long(message: UnansweredMessage, stopped_at: float | None) -> bool:
+    """Return whether a message had waited long before the services were stopped. The stop itself makes its client give up."""
+    return stopped_at is not None and STALL_SECONDS <= stopped_at - message.sent_at <= (message.seconds or 0)
 
 
 def describe_unanswered(unanswered: Sequence[UnansweredMessage], noun: str) -> Iterator[Note]:

@@ -113,9 +113,10 @@ def test_only_the_time_before_the_services_were_stopped_shows_a_hang(lab, option
     assert ("had not grown for" in lab.run("verify", *options)) == has_hung
 
 
+@pytest.mark.parametrize("written_rounds", [2, 3])
 @pytest.mark.parametrize(("gives_up_in", "word"), [(0, "FAIL"), (-20, "UNFINISHED")])
-def test_a_client_that_gives_up_only_because_it_is_stopped_had_waited(lab, gives_up_in, word):
-    lab.write(ROUNDS[:2], answered=2, age=30)
+def test_a_client_that_gives_up_only_because_it_is_stopped_had_waited(lab, gives_up_in, word, written_rounds):
+    lab.write(ROUNDS[:written_rounds], answered=2, age=30)
     for history in (lab.project.shared_dir / "history").iterdir():
         with history.open("a", encoding="utf-8") as stream:
             print(json.dumps(history_lines(ROUNDS, history.stem[-1])[-1] | {"ts": time.time() + gives_up_in}), file=stream)
