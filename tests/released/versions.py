@@ -37,6 +37,7 @@ COMMITS = {
     "0.16.0": "bd30f9c",
     "0.17.0": "689299e",
     "0.18.0": "f4cb647",
+    "0.19.0": "eeb9791",
 }
 LAST_RELEASE = list(COMMITS)[-1]
 
