@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterable
+from dataclasses import dataclass
 from enum import Enum, auto
 from typing import NamedTuple
 
@@ -76,8 +76,15 @@ class Note:
 
 
 def list_separate_lines(notes: Iterable[Note]) -> tuple[tuple[str, str], ...]:
-    """Return the printed lines that the notes about a run quote outside of a table."""
-    return Sentences.of([replace(note, quote=note.separate_quote) for note in notes]).last_lines
+    """Return the printed lines that the notes about a run quote outside of a table.
+
+    A line is listed once, although it may be both an error and a last line.
+    """
+    lines: list[tuple[str, str]] = []
+    for note in notes:
+        if note.is_about_run:
+            lines += [line for line in note.separate_quote if line not in lines]
+    return tuple(lines)
 
 
 def align_table(table: Table) -> list[str]:
@@ -93,41 +100,3 @@ def align_table(table: Table) -> list[str]:
 def format_quote(quoted: Iterable[tuple[str, str]]) -> str:
     """Return quoted lines as a text that can follow a sentence."""
     return "".join(f"\n  {service} | {line}" for service, line in quoted)
-
-
-class Sentences(NamedTuple):
-    """Notes as plain text, in the fields of `Report` that programs read and pass."""
-
-    notes: tuple[str, ...]
-    stall: tuple[str, ...]
-    last_lines: tuple[tuple[str, str], ...]
-    details: tuple[str, ...]
-    repeated_notes: tuple[str, ...]
-    problems: tuple[str, ...]
-
-    @classmethod
-    def of(cls, notes: Sequence[Note]) -> Sentences:
-        """Return the text of these notes. A printed line is quoted once, although it may be both an error and a last line."""
-        of_run = [note for note in notes if note.is_about_run]
-        of_file = [note for note in notes if not note.is_about_run]
-        last_lines: list[tuple[str, str]] = []
-        for note in of_run:
-            last_lines += [line for line in note.quote if line not in last_lines]
-        return cls(
-            notes=tuple(note.sentence for note in of_file if note.sentence),
-            stall=tuple(note.sentence for note in of_run if note.sentence),
-            last_lines=tuple(last_lines),
-            details=tuple(note.sentence for note in (*of_file, *of_run) if note.weight is Weight.DETAIL),
-            repeated_notes=tuple(note.sentence for note in of_file if note.weight is Weight.REPETITION),
-            problems=tuple(dict.fromkeys(note.problem for note in (*of_run, *of_file) if note.problem)),
-        )
-
-    def parse(self) -> tuple[Note, ...]:
-        """Return the notes of a program that has passed only text. Its quotes and problems belong to no sentence."""
-        weights = dict.fromkeys(self.repeated_notes, Weight.REPETITION) | dict.fromkeys(self.details, Weight.DETAIL)
-        return (
-            *(Note(text, weights.get(text, Weight.FACT)) for text in self.notes),
-            *(Note(text, weights.get(text, Weight.FACT), is_about_run=True) for text in self.stall),
-            *(Note("", problem=problem) for problem in self.problems),
-            Note("", quote=tuple(self.last_lines), is_about_run=True),
-        )

@@ -22,6 +22,7 @@ from votesync_cli.lab.grade.card import ScenarioResult
 from votesync_cli.lab.grade.failure_report import FailureReport as Story
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
 from votesync_cli.lab.grade.promises import PROMISES
+from votesync_cli.notes import Note
 from votesync_cli.operations.sending.lines import describe_replies
 from votesync_cli.result import CommandResult, Result, Said
 from votesync_cli.verify.self_test import DamageTrial, trial_table
@@ -58,7 +59,7 @@ def _status(node: int, **overrides: Any) -> NodeStatus:
 
 
 def _report(*verdicts: Verdict, notes: tuple[str, ...] = ()) -> Report:
-    return Report("shared_data/output.txt", 62_000, 1000, 412, 5, 0.125, verdicts, notes)
+    return Report("shared_data/output.txt", 62_000, 1000, 412, 5, 0.125, verdicts, tuple(map(Note, notes)))
 
 
 PASSED_VERDICTS = (

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from votesync_cli.notes import Note
 from votesync_cli.verify.outcome import decide_outcome
 from votesync_cli.verify.run_facts import RunFacts, RunState, summarize_file
 from votesync_cli.verify.verdict import Counterexample, Coverage, Place, Report, Status, Verdict
@@ -21,7 +22,7 @@ STALLED = RunState(running_clients=["client1"], stalled_seconds=20)
 FINISHED = RunState(finished_clients=["client1", "client2"])
 CRASHED = RunState(crashed=["node1"])
 EMPTY = {"size": 0, "blocks": 0}
-GAP = ("messages may be missing",)
+GAP = (Note("The numbers have a gap.", problem="messages may be missing"),)
 
 
 def make_report(*verdicts, **fields):

@@ -36,7 +36,7 @@ from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult
 from votesync_cli.verify.history import Histories
 from votesync_cli.verify.unanswered import find_unanswered
-from votesync_cli.verify.verdict import Report, drop_false_leads, replace_notes
+from votesync_cli.verify.verdict import Report, drop_false_leads
 from votesync_cli.verify.wording import NO_VOTE_EVENTS
 from votesync_cli.views.page import render_page_text
 from votesync_cli.views.report.clients import ClientSummary, find_client_clock_zero, read_overtaking, summarize_clients
@@ -148,7 +148,7 @@ def _check_for_report(found: RunEvidence) -> tuple[RunEvidence, Report | None, H
     verdict = conclude_run(checked, options, is_about_run=True)
     sources = {*checked.run_evidence.problems, *checked.run_evidence.notes, NO_VOTE_EVENTS}  # the report says that in its words
     notes = [note for note in drop_false_leads(verdict) if note.sentence not in sources]
-    return checked.run_evidence, replace_notes(verdict, notes), checked.evidence.histories
+    return checked.run_evidence, replace(verdict, findings=tuple(notes)), checked.evidence.histories
 
 
 def _report_notes(reader: RunReader, recording: Recording, client_stats: ClientSummary | None) -> Iterator[str]:

@@ -31,7 +31,7 @@ from votesync_cli.result import CommandResult
 from votesync_cli.verify import self_test as selftest
 from votesync_cli.verify.promises import rules_help
 from votesync_cli.verify.run_facts import RunFacts, RunState, summarize_file
-from votesync_cli.verify.verdict import Report, replace_notes
+from votesync_cli.verify.verdict import Report
 
 PROGRESS_MIN_SIZE = 32 * 1024 * 1024  # bytes; checking a smaller file shows no progress
 
@@ -133,8 +133,9 @@ def _add_compose_error(report: Report, subject: EvidenceSource) -> Report:
 
 def _move_details_to_stderr(report: Report) -> Report:
     """Print what only explains the run to a person, and return the rest, which a program may read."""
-    for sentence in report.details:
-        print_progress(sentence)
+    for note in sorted(report.findings, key=lambda note: note.is_about_run):
+        if note.weight is Weight.DETAIL:
+            print_progress(note.sentence)
     for table in filter(None, (note.table for note in report.findings)):
         print_progress(str(table))
     if lines := list_separate_lines(report.findings):
@@ -144,7 +145,7 @@ def _move_details_to_stderr(report: Report) -> Report:
     if report.caveat:
         print_progress(report.caveat)
     kept = [note for note in report.findings if note.weight is not Weight.DETAIL]
-    return replace_notes(report, [replace(note, quote=()) if note.is_about_run else note for note in kept])
+    return replace(report, findings=tuple(replace(note, quote=()) if note.is_about_run else note for note in kept))
 
 
 def _run_self_test(

@@ -10,7 +10,7 @@ from enum import StrEnum
 from typing import Any
 
 from votesync_cli.jsonlines import pick_attributes
-from votesync_cli.notes import Note, Sentences, Weight, list_separate_lines
+from votesync_cli.notes import Note, Weight, list_separate_lines
 from votesync_cli.result import PagePart, Quote, Table, plural
 from votesync_cli.verify.answers import build_answer_table
 from votesync_cli.verify.conclusion import PASSES, Conclusion, Outcome, Word, show_idle_nodes
@@ -237,7 +237,7 @@ class Report:
         sessions: How many sessions have written these messages.
         seconds: How long the check took.
         verdicts: The verdict on each rule.
-        notes: Further sentences about the file and the evidence.
+        findings: What the check has found besides the verdicts. None of it breaks a rule.
         unchecked_bytes: How many bytes follow the first `size` bytes of a recorded file. They are newer than its evidence.
         is_strict: Whether `exit_code` is 3 if some rule is not fully checked.
         repairs: The repairs of the file that nodes have logged.
@@ -245,15 +245,9 @@ class Report:
         advice: How to get the decided file back after a failure.
         last_round: The number that the nodes gave the last of the `rounds`; 0 if it is not known.
         unanswered: How many messages have no answer. They break no rule, but the run has not finished.
-        stall: Sentences about those messages, and about the nodes and clients that have failed.
-        last_lines: The printed lines that show why, each after the name of its service.
         failed_clients: How many clients have exited with an error. That breaks no rule either.
-        details: Those sentences of `notes` and `stall` that `verify` prints on stderr in a pipe and with `--json`.
-        repeated_notes: The sentences that say only what the table of a pass says too, if they are among the `notes`.
-        problems: A clause for each problem in `notes` and `stall`. They break no rule.
         is_brief: Whether the text is for a terminal. It then speaks of messages and lines instead of blocks and bytes, and
             a pass says nothing twice and ends with the `problems`.
-        findings: Each sentence of `notes` and `stall` with its weight, its quoted lines and its problem.
         whole_lines: How many lines the checked bytes have, without an unfinished message at their end.
         caveat: That nodes have written none of the file since they were started, and how to test them; otherwise empty.
             It is the last line on a terminal. In a pipe and with `--json`, `verify` prints it on stderr.
@@ -284,7 +278,7 @@ class Report:
     sessions: int
     seconds: float
     verdicts: tuple[Verdict, ...]
-    notes: tuple[str, ...] = ()
+    findings: tuple[Note, ...] = ()
     unchecked_bytes: int = 0
     is_strict: bool = False
     repairs: tuple[FileRepair, ...] = ()
@@ -292,14 +286,8 @@ class Report:
     advice: str = ""
     last_round: int = 0
     unanswered: int = 0
-    stall: tuple[str, ...] = ()
-    last_lines: tuple[tuple[str, str], ...] = ()
     failed_clients: int = 0
-    details: tuple[str, ...] = ()
-    repeated_notes: tuple[str, ...] = ()
-    problems: tuple[str, ...] = ()
     is_brief: bool = False
-    findings: tuple[Note, ...] = ()
     whole_lines: int = 0
     caveat: str = ""
     outcome: str = ""
@@ -318,10 +306,21 @@ class Report:
     has_leading_separator: bool = False
     conclusion: Conclusion | None = field(default=None, compare=False)
 
-    def __post_init__(self) -> None:
-        given = Sentences(*(getattr(self, name) for name in Sentences._fields))
-        if given != Sentences.of(self.findings):  # a program has passed or replaced the text
-            object.__setattr__(self, "findings", given.parse())
+    @property
+    def notes(self) -> tuple[str, ...]:
+        """The sentences of the `findings` about the file and the evidence."""
+        return tuple(note.sentence for note in self.findings if not note.is_about_run)
+
+    @property
+    def stall(self) -> tuple[str, ...]:
+        """The sentences of the `findings` about unanswered messages, and about the nodes and clients that have failed."""
+        return tuple(note.sentence for note in self.findings if note.is_about_run)
+
+    @property
+    def problems(self) -> tuple[str, ...]:
+        """A clause for each problem in the `findings`, beginning with those of the run."""
+        notes = sorted(self.findings, key=lambda note: not note.is_about_run)
+        return tuple(dict.fromkeys(note.problem for note in notes if note.problem))
 
     @property
     def failed(self) -> tuple[Verdict, ...]:
@@ -526,23 +525,18 @@ def _describe_findings(report: Report) -> Iterator[PagePart]:
     if not report.is_empty:
         yield from _describe_notes(notes, is_brief=True)
     is_duration_said = report.outcome == Outcome.NOT_FINISHED
-    yield from Sentences.of([note for note in notes if not (note.stalled_seconds and is_duration_said)]).stall
+    yield from (note.sentence for note in notes if note.is_about_run and not (note.stalled_seconds and is_duration_said))
     yield from _show_services(notes)
-
-
-def replace_notes(report: Report, notes: Sequence[Note]) -> Report:
-    """Return the report with these notes instead of its own."""
-    return replace(report, findings=tuple(notes), **Sentences.of(notes)._asdict())
 
 
 def add_notes(report: Report, *notes: Note) -> Report:
     """Return the report with these notes after its own."""
-    return replace_notes(report, (*report.findings, *notes))
+    return replace(report, findings=(*report.findings, *notes))
 
 
 def _describe_reservations(report: Report) -> str:
     """Return what a person must not miss besides the verdict; it may be empty."""
-    problems = [*dict.fromkeys(report.problems)]
+    problems = list(report.problems)
     if report.repairs:
         file = "a copy of the file" if any(verdict.rule == "copies" for verdict in report.verdicts) else "the file"
         damage = "changed" if any(repair.proves_change for repair in report.repairs) else "incomplete"
@@ -555,7 +549,7 @@ def _describe_reservations(report: Report) -> str:
 def _describe_notes(notes: Iterable[Note], *, is_brief: bool) -> Iterator[PagePart]:
     """Yield the notes about the file and the evidence, each with its lines."""
     for note in notes:
-        if note.sentence and not note.is_about_run and not (is_brief and note.weight is Weight.REPETITION):
+        if not note.is_about_run and not (is_brief and note.weight is Weight.REPETITION):
             yield note.sentence
             if note.quote:
                 yield Quote(note.quote)

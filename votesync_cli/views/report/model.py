@@ -19,8 +19,9 @@ from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.outages import find_outages
 from votesync_cli.evidence.votelog.recording import ManualAction, Recording
 from votesync_cli.evidence.votelog.vote_stats import VoteStats
+from votesync_cli.notes import Note
 from votesync_cli.verify.promises import RULES
-from votesync_cli.verify.verdict import Report
+from votesync_cli.verify.verdict import Report, add_notes
 from votesync_cli.views.report.clients import ClientStats, ClientSummary, Overtaking
 from votesync_cli.views.report.event_rows import EventRow, event_rows, manual_action_rows
 from votesync_cli.views.report.highlights import Highlight, draw_highlights, find_highlights
@@ -134,7 +135,7 @@ class RunReport:
             return self.verdict
         unchecked = self.verdict.unchecked
         applicable = (row for row in self.verdict.verdicts if row.rule not in BUILT_IN_RULES or row not in unchecked)
-        return replace(self.verdict, verdicts=tuple(applicable), notes=(*self.verdict.notes, NO_VOTES_NOTE))
+        return add_notes(replace(self.verdict, verdicts=tuple(applicable)), Note(NO_VOTES_NOTE))
 
     @property
     def messages(self) -> int:

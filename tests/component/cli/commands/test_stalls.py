@@ -76,7 +76,7 @@ def test_a_failed_connection_after_which_nothing_was_written_is_not_dismissed(la
 
 
 @pytest.mark.parametrize("width", [60, 80])
-def test_a_report_shows_a_last_line_once_and_keeps_it_for_programs(lab, monkeypatch, width):
+def test_a_report_shows_a_last_line_once(lab, monkeypatch, width):
     monkeypatch.setenv("COLUMNS", str(width))
     let_node1_fail(lab)
     lab.project.output.touch()
@@ -84,7 +84,6 @@ def test_a_report_shows_a_last_line_once_and_keeps_it_for_programs(lab, monkeypa
     report = check_run(find_project_evidence(lab.project, lab)).report
     page = render_page_text(report.page, width)
     assert (page.count("ACCEPTED"), page.count("voting")) == (1, 1)
-    assert report.last_lines == (("node1", "voting"),)
 
 
 @pytest.mark.parametrize("fields", [{"state": "paused"}, {"state": "exited", "exit_code": 1}])

@@ -88,7 +88,7 @@ ANSWERS = {
     "a restart before the slow test": (CORRECT, RESTARTED, {"chaos": SLOW}, "-yyyy", SLOW_PASS),
     "mixed lines": (make_report(UNFRAMED, PASSED, malformed="mixed"), FINISHED, {}, "y-ny-", MISTAKE),
     "half a message": (make_report(UNFRAMED, PASSED, malformed="broken"), FINISHED, {}, "yn-y-", MISTAKE),
-    "a gap in the numbers": (make_report(problems=GAP), FINISHED, {}, "yp-yy", DOUBT),
+    "a gap in the numbers": (make_report(findings=GAP), FINISHED, {}, "yp-yy", DOUBT),
     "messages without numbers": (make_report(**EVEN), FINISHED, {}, "y--yy", PASSES),
     "more messages than expected": (CORRECT, FINISHED, {"expected_messages": 3}, "y--yy", PASSES),
     "no client is known": (CORRECT, RunState(), {}, "---yy", PASSES),

@@ -81,13 +81,13 @@ def test_a_violation_that_no_later_write_can_repair_is_a_mistake(report, state):
 
 HANG = "the run hangs: nothing was written for 20s"
 UNFINISHED = {
-    "a crash explains the missing messages": (make_report(problems=GAP), CRASHED, "node1 crashed; messages may be missing."),
+    "a crash explains the missing messages": (make_report(findings=GAP), CRASHED, "node1 crashed; messages may be missing."),
     "the user has stopped the clients": (make_report(), RunState(stopped_clients=["a", "b"]), "a, b were stopped."),
     "a history shows a waiting message": (make_report(unanswered=1), STALLED, f"{HANG}, and 1 message has no answer."),
     "a client sends for ever": (make_report(), RUNNING, "client1 is still running."),
     "a hang before the first write": (make_report(**EMPTY), STALLED, f"{HANG}, and the clients still run."),
     "a hang within a round": (make_report(PASSED, UNENDED), STALLED, f"{HANG}, and the file ends within a round."),
-    "a hang after a lost message": (make_report(problems=GAP), STALLED, "the clients still run, but"),
+    "a hang after a lost message": (make_report(findings=GAP), STALLED, "the clients still run, but"),
     "the run was recorded while it went on": (make_report(unchecked_bytes=1), RunState(), "the nodes went on writing"),
     "an unknown client is sending": (make_report(PASSED, OPEN_ROUND), RunState(), "the nodes went on writing"),
 }
@@ -122,7 +122,7 @@ def test_an_unfinished_run_claims_only_what_the_file_shows(report, beginning):
 SO_FAR = {
     "the clients are done but stay": (make_report(), STALLED, "no-mistake"),
     "a round is being written": (make_report(PASSED, UNENDED, unanswered=1), RUNNING, "no-mistake"),
-    "a message was lost, and the clients stay": (make_report(problems=GAP), STALLED, "possible-mistake"),
+    "a message was lost, and the clients stay": (make_report(findings=GAP), STALLED, "possible-mistake"),
     "the clients of a lock stay": (make_report(NOTHING_COMPARED, rounds=4), STALLED, "order-not-tested"),
     "a hang within a round": (make_report(PASSED, UNENDED), STALLED, "not-finished"),
     "a client has given up on a message": (make_report(unanswered=1), FINISHED, "not-finished"),
@@ -141,7 +141,7 @@ def test_the_outcome_so_far_overlooks_only_that_the_run_goes_on(report, state, o
 
 FINISHED_RUNS = {
     "nothing was written": (make_report(OPEN_ROUND, **EMPTY), "not-tested"),
-    "a client's numbers have a gap": (make_report(problems=GAP), "possible-mistake"),
+    "a client's numbers have a gap": (make_report(findings=GAP), "possible-mistake"),
     "one of two clients is not in the file": (make_report(sessions=1), "possible-mistake"),
     "a history shows that the absent client sent nothing": (make_report(PASSED, NO_LOSS, sessions=1), "no-mistake"),
 }
@@ -233,7 +233,7 @@ def test_a_stall_counts_the_pauses_after_which_the_file_grew(untested, words):
 
 
 def test_the_evidence_has_every_finding_with_the_worst_first():
-    facts = RunFacts(summarize_file(make_report(UNCHECKED, problems=GAP)), FINISHED, expected_messages=5)
+    facts = RunFacts(summarize_file(make_report(UNCHECKED, findings=GAP)), FINISHED, expected_messages=5)
     assert [each.outcome for each in decide_outcome(facts).evidence] == ["not-finished", "possible-mistake", "order-not-tested"]
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.verify_builders import file_of, good_rounds, report, write_histories
 from tests.support.vote_builders import NODES, load_logs, logs_of
-from votesync_cli.notes import Note, Sentences, Weight
+from votesync_cli.notes import Note, Weight
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.verdict import add_notes
 from votesync_cli.verify.wording import NO_VOTE_EVENTS
@@ -34,30 +34,12 @@ def test_a_brief_pass_has_the_table_and_one_sentence(tmp_path):
     result = add_notes(replace(result, last_round=12), Note(NO_VOTE_EVENTS, Weight.REPETITION))
     assert len(below_table(result)) == 5
     assert below_table(replace(result, is_brief=True)) == []
-    assert below_table(replace(result, is_brief=True, notes=("A note.",))) == ["A note."]
+    assert below_table(add_notes(replace(result, is_brief=True), Note("A note."))) == ["A note."]
 
 
 @pytest.mark.parametrize(("last_round", "end"), [(10, "in 10 rounds)."), (12, "in 10 rounds, not counting empty rounds).")])
 def test_a_terminal_says_which_rounds_it_counts(tmp_path, last_round, end):
     assert replace(report(tmp_path, GOOD), last_round=last_round, is_brief=True).page[-1].endswith(end)
-
-
-def test_programs_read_and_pass_the_notes_as_text(tmp_path):
-    crash = Note("b has ended.", Weight.DETAIL, (("b", "Error"),), "a node has crashed", is_about_run=True)
-    typed = add_notes(report(tmp_path, GOOD), Note("A fact."), Note("Again.", Weight.REPETITION), crash)
-    text = {
-        "notes": ("A fact.", "Again."),
-        "stall": ("b has ended.",),
-        "last_lines": (("b", "Error"),),
-        "details": ("b has ended.",),
-        "repeated_notes": ("Again.",),
-        "problems": ("a node has crashed",),
-    }
-    assert {name: getattr(typed, name) for name in text} == text
-    passed = replace(report(tmp_path, GOOD), **text)
-    assert Sentences.of(passed.findings)._asdict() == text
-    for is_brief in False, True:
-        assert replace(passed, is_brief=is_brief).page == replace(typed, is_brief=is_brief).page
 
 
 def test_the_weight_of_a_note_does_not_depend_on_its_text(tmp_path):
