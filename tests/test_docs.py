@@ -1,7 +1,6 @@
 """The manual is connected: links lead somewhere, the index has every page, and the listed Python names exist."""
 
 import importlib
-import json
 import re
 from functools import cache
 from pathlib import Path
@@ -83,14 +82,11 @@ def test_a_broken_link_fails_the_site(tmp_path):
         write_pages(tmp_path, tmp_path / "pages")
 
 
-def test_the_python_page_lists_what_was_released_and_only_what_exists():
+def test_the_python_page_lists_the_library_and_only_what_exists():
     listed = set()
     tables = read_prose(DOCS / "reference" / "python-api.md").partition("<!--")[0]
     for module, names in re.findall(r"(?m)^\| `([\w.]+)` \| (.*) \|$", tables):
         for name in re.findall(r"`(\w+)`", names):
             assert hasattr(importlib.import_module(module), name), f"{module}.{name}"
             listed.add(name)
-    released = json.loads((ROOT / "tests/released/229abfe/python-names.json").read_text("utf-8"))
-    names = {key.partition(":")[2].partition(".")[0] for key in released if ":" in key}
-    assert {name for name in names - listed if not name.startswith("pytest_")} == set()
     assert set(importlib.import_module("votesync").__all__) <= listed

@@ -90,6 +90,6 @@ jobs:
         with:
           python-version: ${{ matrix.python }}
       - run: python -m pip install --editable . --requirement requirements-dev.txt
-      - run: python -m pytest tests/unit/cli tests/released/test_command_lines.py -m "not long" --numprocesses 2
+      - run: python -m pytest tests/unit/cli tests/released/test_last_release.py -m "not long" --numprocesses 2
         env:
           PYTHONUTF8: "1"

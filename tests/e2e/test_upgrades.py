@@ -1,4 +1,4 @@
-"""`votesync up` upgrades clusters that released versions have started, while their clients write (docs/guides/upgrades.md)."""
+"""`votesync up` upgrades a cluster that the last release has started, while its clients write (docs/guides/upgrades.md)."""
 
 import json
 import os
@@ -11,7 +11,7 @@ import pytest
 
 from tests.e2e.docker.docker_cluster import format_compose_up
 from tests.e2e.workspace import Workspace
-from tests.released.versions import COMMITS, LAST_RELEASE, PRODUCT, ROOT, code_of, select_releases
+from tests.released.versions import COMMITS, LAST_RELEASE, PRODUCT, ROOT, code_of
 from tests.support.files import find_files
 from tests.support.waiting import LIMIT, until
 from votesync_cli.progress import redirect_progress
@@ -69,7 +69,6 @@ class Project(Workspace):
         return recreated
 
     def checkpoint_often(self):
-        """Released versions do not read this file."""
         nodes = {f"cluster_sync_{node}": {"environment": {"CHECKPOINT_BYTES": "2048"}} for node in (1, 2, 3)}
         (self.directory / "compose.override.yml").write_text(json.dumps({"services": nodes}))
 
@@ -95,25 +94,11 @@ def project(request, tmp_path):
     project.cli("down", "--no-keep")
 
 
-@pytest.mark.parametrize(
-    ("version", "options"),
-    [
-        *(
-            pytest.param(commit, "", marks=() if release in {"0.6.0", LAST_RELEASE} else long)
-            for release, commit in select_releases("0.6.0").items()
-        ),
-        *(pytest.param(commit, "--copies --tls", marks=long) for commit in select_releases("0.3.0").values()),
-        pytest.param("229abfe", "", marks=long),
-        pytest.param("549f58a", "", marks=long),
-        pytest.param("549f58a", "--copies --tls", marks=long),
-    ],
-)
-def test_the_previous_release_is_upgraded_and_can_take_over_again(project, version, options):
-    previous = code_of(version)
+@pytest.mark.parametrize("options", ["", pytest.param("--copies --tls", marks=long)])
+def test_invariant_89_the_last_release_is_upgraded_and_can_take_over_again(project, options):
+    previous = code_of(COMMITS[LAST_RELEASE])
     project.start_with(previous, *options.split())
-    if version not in select_releases("0.4.0").values():  # since 0.4.0, nodes know this fault
-        assert "older version of votesync on nodes 0, 1 and 2" in project.cli("fault", "hold", code=1).stderr
-    elif not options:  # but they do not know the identity of a fault
+    if not options:
         project.cli("fault", "delay", "0:1", "1ms")
         assert "Active fault: delay 1 ms on 0 -> 1." in project.cli("status").stdout
         project.cli("fault", "heal")
@@ -127,56 +112,24 @@ def test_the_previous_release_is_upgraded_and_can_take_over_again(project, versi
 
 
 @long
-@pytest.mark.parametrize("version", COMMITS.values())
-def test_every_release_is_upgraded_with_its_leader_last(project, version):
+def test_the_leader_is_upgraded_last(project):
     steady = "--election-min", "4000", "--election-max", "6000"  # so that a busy machine causes no election
-    project.start_with(code_of(version), *steady)
+    project.start_with(code_of(COMMITS[LAST_RELEASE]), *steady)
     (leader,) = [row["service"] for row in project.rows("status") if row["role"] == "leader"]
     assert project.upgrade()[-1] == leader
     project.verify()
 
 
 @long
-@pytest.mark.parametrize("version", select_releases("0.6.0").values())
-def test_a_cluster_that_compose_has_started_is_upgraded_one_node_at_a_time(project, version):
+def test_a_cluster_that_compose_has_started_is_upgraded_one_node_at_a_time(project):
     if project.engine != "docker":
         pytest.skip("Compose starts containers")
-    environment = project.environment | {"PYTHONPATH": str(code_of(version))}
+    environment = project.environment | {"PYTHONPATH": str(code_of(COMMITS[LAST_RELEASE]))}
     generate = project.command("generate", "--nodes", "3", "--messages", "1000000", "--rate", "10")
     for command in generate, format_compose_up():
         subprocess.run(command, cwd=project.directory, env=environment, check=True)
     project.await_writes()
     project.upgrade()
-    project.verify()
-
-
-@long
-def test_keep_recent_may_come_with_the_upgrade_and_ends_the_way_back(project):
-    previous = code_of("549f58a")
-    project.start_with(previous, "--copies")
-    project.checkpoint_often()
-    project.upgrade("--keep", "recent")
-    project.await_files("*.base")
-    running = project.pids()
-    assert "need votesync 0.3.0 or newer" in project.up_with(previous, code=2)
-    assert project.pids() == running
-    project.cli("up", "--keep", "all")
-    assert "need votesync 0.3.0 or newer" in project.up_with(code_of("229abfe"), code=2)
-    project.await_writes()
-    project.verify()
-
-
-@long
-def test_the_first_release_refuses_upgraded_journals_and_harms_nothing(project):
-    if project.engine == "local" and not hasattr(os, "pidfd_open"):
-        pytest.skip("the first release stops processes with os.pidfd_open, which this build of Python lacks")
-    first = code_of("1274c96")
-    project.start_with(first)
-    project.upgrade()
-    project.cli("down")
-    assert "state is damaged" in project.up_with(first, code=1)
-    project.cli("up", "--engine", project.engine)
-    project.await_writes()
     project.verify()
 
 
@@ -195,29 +148,4 @@ def test_a_version_that_cannot_talk_to_the_others_says_so_and_costs_one_node(pro
     project.await_writes()
     project.cli("up", "--engine", project.engine)
     assert len(before.items() & project.pids().items()) == 2
-    project.verify()
-
-
-@long
-def test_the_log_of_a_release_is_compacted_and_that_release_then_refuses_it(project):
-    previous = code_of("549f58a")
-    project.start_with(previous, "--copies")
-    small = {f"cluster_sync_{number}": {"environment": {"CHECKPOINT_BYTES": "1024"}} for number in (1, 2, 3)}
-    (project.directory / "compose.override.yml").write_text(json.dumps({"services": small}))
-
-    def all_nodes_have(kind):
-        return len({path.parent for path in project.directory.glob(f".votesync/data/*/journal/*.{kind}")}) == 3
-
-    project.upgrade()
-    until(lambda: all_nodes_have("checkpoint"), "checkpoints are made")
-    project.up_with(previous)  # checkpoints alone are no obstacle
-    project.await_writes()
-    compose = (project.directory / "compose.yml").read_bytes()
-    project.cli("up", "--keep", "recent")
-    until(lambda: all_nodes_have("base"), "the journals are compacted")
-    project.cli("down")
-    (project.directory / "compose.yml").write_bytes(compose)
-    assert "has format 3, but this node reads format 2" in project.up_with(previous, code=1)
-    project.cli("up")
-    project.await_writes()
     project.verify()

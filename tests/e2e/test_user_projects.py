@@ -1,4 +1,4 @@
-"""What worked with the releases since 0.6.0 still works on projects that users have changed. The release is the oracle.
+"""A project that its user has changed means what it meant to the release that wrote it. The release is the oracle.
 
 These tests start no container: they compare the plan of `up`, and what Compose makes of the files before and after it.
 Every key is compared with the last release, and a sample with the releases that wrote another file. `make long` compares all
@@ -16,9 +16,8 @@ import pytest
 from tests.compose.real import require_compose
 from tests.released.replay import HERE
 from tests.released.user_projects import CHANGES, LAST_RELEASES, OPTIONS, VALUES, list_projects
-from tests.released.versions import LAST_RELEASE, ROOT, code_of
+from tests.released.versions import LAST_RELEASE, code_of
 from tests.support.cli import python, votesync
-from tests.support.long import long_except
 from votesync_cli.cluster.project.compose.parser import CLUSTER_SERVICE
 
 VARIABLES = {"COMPOSE_PROJECT_NAME": "lab", "COMPOSE_PROFILES": "lab", "OWN_IMAGE": "mine:1", "OWN_USER": "1234:1234"}
@@ -43,20 +42,6 @@ DIFFERENT_PROJECTS = {
         "0.7.0-override-own_build-first",
         "0.7.0-override-own_build-all",
     ],
-}
-DIFFERENT_CALLS = {
-    "0.6.0": {
-        "0.7.0 accepts a role as the node.": ["cluster.send('paid', 'all')", "cluster.send('paid', 'leader')"],
-        "0.7.0 writes a number or a path as its text.": [
-            f"cluster.send({value})" for value in ("True", "-1", "0", "2", "2.0", "2.5", "Path('paid')")
-        ],
-        "0.7.0 takes any number as a number of rounds.": [f"cluster.tail({value})" for value in ("True", "2.0", "2.5")],
-    },
-    "0.7.0": {
-        "Python's notation of a value is no message, and a written message cannot be taken back. 0.6.0 refuses these.": [
-            f"cluster.send({value})" for value in ("None", "b'paid'", "['paid']")
-        ],
-    },
 }
 
 
@@ -161,28 +146,4 @@ def test_a_changed_project_means_what_it_meant_to_the_release(generate_file, rel
         if differences := list(find_differences(project, directory, exit_code, plan)):
             different[str(project)] = differences
     expected = {name for names in DIFFERENT_PROJECTS.values() for name in names} & set(map(str, directories))
-    assert different.keys() == expected, different
-
-
-def call_cluster(code, directory):
-    return json.loads(python("-P", str(HERE / "cluster_calls.py"), cwd=directory, env={"PYTHONPATH": str(code)}).stdout)
-
-
-@pytest.fixture(scope="module")
-def today(tmp_path_factory):
-    """What today's `Cluster` does with each call."""
-    return call_cluster(ROOT, tmp_path_factory.mktemp("calls"))
-
-
-# The releases without an entry in DIFFERENT_CALLS answer like the last one.
-@pytest.mark.parametrize("release", long_except(LAST_RELEASES, *DIFFERENT_CALLS, LAST_RELEASE))
-def test_cluster_treats_arguments_as_the_release_did(today, release, tmp_path):
-    """A call writes the same messages. It succeeds if it did, and raises the same error if that was one of votesync's."""
-    different = {}
-    for call, (error, is_deliberate, messages) in call_cluster(code_of(LAST_RELEASES[release]), tmp_path).items():
-        new_error, _, new_messages = today[call]
-        is_accident = error is not None and not is_deliberate and new_error is not None  # any error will do
-        if new_messages != messages or not (new_error == error or is_accident):
-            different[call] = f"{error} {messages}, today {new_error} {new_messages}"
-    expected = {call for calls in DIFFERENT_CALLS.get(release, {}).values() for call in calls}
     assert different.keys() == expected, different

@@ -9,7 +9,7 @@ import pytest
 
 from node_runtime.protocol.config import Address
 from tests.hosts.lab import Lab
-from tests.released.versions import code_of
+from tests.released.versions import COMMITS, LAST_RELEASE, code_of
 from tests.support.backups import read_saved_file
 from tests.support.leaks import check_steps_after_a_leak
 from tests.support.waiting import until
@@ -105,7 +105,7 @@ def test_a_cluster_survives_a_cut_and_replaces_the_node_of_a_lost_host(one_manag
 @pytest.mark.long
 def test_a_cluster_of_the_previous_release_is_upgraded_while_clients_write(three, lab):
     recreated = []
-    environment = os.environ | {"PYTHONPATH": str(code_of("549f58a")), "DOCKER_HOST": three.engine(1)}
+    environment = os.environ | {"PYTHONPATH": str(code_of(COMMITS[LAST_RELEASE])), "DOCKER_HOST": three.engine(1)}
     up = "up", "--engine", "swarm", "--nodes", "3", "--messages", "1000000", "--rate", "5", "--timeout", "600"
     with three.as_operator():
         subprocess.run([sys.executable, "-m", "votesync_cli", *up], cwd=lab.directory, env=environment, check=True)

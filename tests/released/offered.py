@@ -7,7 +7,6 @@ Run with a release first in PYTHONPATH, `offered.py python` prints its `python-n
 import ast
 import functools
 import importlib
-import importlib.util
 import inspect
 import json
 import re
@@ -17,6 +16,7 @@ from dataclasses import fields, is_dataclass
 MODULES = ("votesync_cli.lab.cluster", "votesync_cli.lab.pytest_plugin", "votesync_cli.errors")  # all that they define
 NAMES = (  # what the page imports, and what no annotation names: the parts of a page, and `Load.clients`
     "votesync_cli:Cluster",
+    "votesync_cli.lab.cluster_settings:ClusterSettings",
     "node_runtime.client.client:Client",
     "node_runtime.client.credentials:read_access",
     "votesync_cli.result:Table",
@@ -98,10 +98,7 @@ def _defined(module):
 def offered():
     """`module:Class.member` -> its parameters."""
     todo = [*NAMES, *(name for module in MODULES for name in _defined(module))]
-    if importlib.util.find_spec("votesync") is not None:  # since 0.2.0
-        todo += [f"votesync:{name}" for name in CLIENT if hasattr(importlib.import_module("votesync"), name)]
-    if hasattr(importlib.import_module("votesync_cli.lab.cluster"), "ClusterSettings"):  # since 0.7.0
-        todo.append("votesync_cli.lab.cluster_settings:ClusterSettings")
+    todo += [f"votesync:{name}" for name in CLIENT]
     names = {}
     for name in todo:  # grows meanwhile
         if name not in names:
@@ -111,9 +108,7 @@ def offered():
             names |= {name: parameters(value)} | {f"{name}.{member}": parameters(one) for member, one in inner.items()}
             todo += [result for one in (value, *inner.values()) for result in _results(one)]
     options = importlib.import_module("votesync_cli.lab.cluster").ClusterOptions  # `Cluster` passes further keywords on to this
-    if hasattr(options, "parameters"):  # since 0.2.0, its signature is just `**settings`
-        return names | {"options": [f"{option.name}=" for option in options.parameters()]}
-    return names | {"options": parameters(options)}
+    return names | {"options": [f"{option.name}=" for option in options.parameters()]}
 
 
 def list_options():

@@ -7,7 +7,6 @@ import json
 import os
 import shlex
 import shutil
-import socket
 import subprocess
 import sys
 import tarfile
@@ -30,19 +29,6 @@ while not os.path.exists({!r}):
     time.sleep(0.05)
 raise SystemExit("This client gives up.")
 """
-NEWER_REQUESTS = [  # each list on a connection of its own
-    [{"op": "hello", "session": "lost", "cluster_id": "0" * 32}],
-    [
-        {"op": "hello", "session": "timed", "match_time": True},
-        {"op": "append", "session": "timed", "seq": 1, "time": 1, "message": "same"},
-        {"op": "append", "session": "timed", "seq": 1, "time": 2, "message": "same"},
-    ],
-    [{"op": "hello", "session": "taken", "writer": "first"}],
-    [
-        {"op": "hello", "session": "placed", "offsets": True},
-        {"op": "append", "session": "placed", "seq": 1, "time": 1, "message": "where"},
-    ],
-]
 
 
 class Version:
@@ -336,25 +322,6 @@ PLAYS = (
 )
 
 
-def record_conversations(version):
-    """Send a node the requests that were sent to 0.2.0 and the newer ones, and return them with its replies."""
-    version.enter("talk")
-    version.run("up --engine local --nodes 3 --clients 0")
-    host, port = version.run("ps --json")[0]["client_address"].rsplit(":", 1)
-    conversations = json.loads((HERE / "229abfe/conversations.json").read_text("utf-8"))
-    conversations += [[[json.dumps(request), {}] for request in requests] for requests in NEWER_REQUESTS]
-    for conversation in conversations:
-        with socket.create_connection((host, int(port)), timeout=180) as connection, connection.makefile("rb") as replies:
-            for exchange in conversation:
-                if isinstance(exchange[1], str):
-                    connection.sendall(exchange[0].encode())
-                    exchange[1] = connection.recv(100).decode()
-                else:
-                    connection.sendall(exchange[0].encode() + b"\n")
-                    exchange[1] = json.loads(replies.readline())
-    return conversations
-
-
 def write_rows(path, rows):
     """Write a JSON array with one row on each line."""
     lines = (json.dumps(row, separators=(",", ":")) for row in rows)
@@ -372,7 +339,6 @@ def record_release(commit, scratch):
     try:
         for play in PLAYS:
             play(version)
-        write_rows(result / "conversations.json", record_conversations(version))
     finally:
         version.remove_clusters()
     write_rows(result / "cli-cases.json", version.cases)
@@ -393,7 +359,7 @@ def main(arguments):
         sys.exit(f"{target} exists. The files of a release are never recorded again.")
     with tempfile.TemporaryDirectory() as scratch:
         shutil.copytree(record_release(commit, Path(scratch)), target)
-    print(f"Recorded {commit}. Add its archives to the lists in test_stored.py, and commit {target.relative_to(ROOT)}.")
+    print(f"Recorded {commit} in {target.relative_to(ROOT)}. CONTRIBUTING.md has the next steps.")
 
 
 if __name__ == "__main__":

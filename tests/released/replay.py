@@ -1,42 +1,17 @@
-"""What released versions stored and answered, and how to ask today's version the same.
+"""What released versions stored, and how to give today's version the commands of the last one.
 
 Each directory beside this file is named after a commit, whose version wrote what is in it. It is never regenerated.
 """
 
-import json
 import tarfile
-from collections.abc import Iterable, Sequence
 from functools import cache
 from pathlib import Path
-from typing import NamedTuple
 
 import typer
 
-from tests.support.files import find_files
 from votesync_cli.commands.app import app, load_command
 
 HERE = Path(__file__).parent
-RELEASES = [path.parent.name for path in find_files(HERE, "*/cli-cases.json")]
-
-
-class Case(NamedTuple):
-    """A command that a release was given, in which directory, and its answer: the exit code and the fields of its JSON."""
-
-    release: str
-    project: str
-    words: Sequence[str]
-    exit_code: int
-    fields: Iterable[str] | None
-
-    @property
-    def text(self):
-        return f"{self.release}: votesync {' '.join(self.words)}"
-
-
-def cases(release):
-    """All its commands, in the order in which it was given them."""
-    rows = json.loads((HERE / release / "cli-cases.json").read_text(encoding="utf-8"))
-    return [Case(release, row.get("in", "lab"), row["args"], row["exit"], row.get("fields")) for row in rows]
 
 
 def unpack(name, target):

@@ -1,12 +1,11 @@
 """People who stored something with a released version: today's version reads all of it, and their nodes go on with it."""
 
 import json
-import socket
 import tarfile
 
 import pytest
 
-from tests.released.replay import HERE, RELEASES, unpack
+from tests.released.replay import HERE, unpack
 from tests.released.versions import COMMITS, select_releases
 from tests.support.cli import votesync
 from tests.support.files import find_files
@@ -86,7 +85,7 @@ def mark_first_and_last_as_smoke(names):
 
 def test_each_recorded_release_is_in_the_lists():
     for commits in COMMITS.values(), *([name.partition("/")[0] for name in names] for names in (RUNS, KILLED, REMOVED)):
-        assert set(commits) == set(RELEASES)
+        assert set(commits) == {path.parent.name for path in find_files(HERE, "*/*run.tar.gz")}
 
 
 @pytest.mark.parametrize("release", select_releases("0.9.0").values())
@@ -135,8 +134,6 @@ def test_a_stored_project_goes_on(name, tmp_path):
         after = _file(directory)
         assert after.startswith(before), "the file that the release wrote has changed"
         assert b"written by today's version" in after[len(before) :]
-        if "copies" not in name:  # its port speaks TLS
-            _converse(directory, name.split("/")[0])
     finally:
         votesync(directory, "down", "--no-keep", code=None)
 
@@ -161,30 +158,6 @@ def _rules(lines):
 def _file(directory):
     """The shared file, or the longest copy."""
     return max((path.read_bytes() for path in directory.glob("shared_data/**/output.txt")), key=len)
-
-
-def _converse(directory, release):
-    """Say to a node what clients said to the release, line by line."""
-    rows = map(json.loads, votesync(directory, "ps", "--json").stdout.splitlines())
-    host, port = next(row["client_address"] for row in rows if row["role"] == "node").rsplit(":", 1)
-    for conversation in json.loads((HERE / release / "conversations.json").read_text(encoding="utf-8")):
-        with socket.create_connection((host, int(port)), timeout=180) as connection, connection.makefile("rb") as replies:
-            for request, then in conversation:
-                is_text = isinstance(then, str)
-                connection.sendall(request.encode() + b"\n" * (not is_text))
-                if is_text:
-                    assert connection.recv(100).decode() == then, f"{release} answered {request} with {then}"
-                    continue
-                today = json.loads(replies.readline())
-                changed = {
-                    name: value for name, value in then.items() if name not in today or _differs(name, value, today[name])
-                }
-                assert not changed, f"{release} answered {request} with {changed}, today's version with {today}"
-
-
-def _differs(name, then, today):
-    """Whether a program would notice: places in the file and the state of a cluster differ each time."""
-    return name in {"ok", "code", "retry", "session", "seq", "first", "expected", "duplicate"} and then not in (None, today)
 
 
 def test_a_run_that_came_through_a_mac_gets_the_same_verdict(tmp_path):

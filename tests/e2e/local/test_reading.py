@@ -12,9 +12,6 @@ import pytest
 
 import votesync
 from tests.e2e.local.cluster import use_own_ports
-from tests.released.versions import code_of
-from tests.support.cli import ROOT
-from tests.support.mixed_versions import NODES, mixed  # noqa: F401 - mixed is a fixture
 from tests.support.waiting import LIMIT, LOOPS, run, until
 from votesync.entries import EntryParser
 
@@ -264,17 +261,3 @@ def test_invariant_113_reads_are_linearizable_while_nodes_fail(make_cluster, wor
     assert in_file[len(followed)].text == "the end"
     final = texts(in_file)
     assert all(entries == final[: len(entries)] for entries in history.reads)
-
-
-@pytest.mark.long
-def test_older_nodes_are_named_as_the_cause_and_one_new_node_is_enough(mixed):  # noqa: F811 - the fixture
-    old = code_of("229abfe")
-    for node in NODES:
-        mixed.start(node, old)
-    mixed.write()
-    log = votesync.open(",".join(f"127.0.0.1:{port}" for port in mixed.clients), timeout=LIMIT)
-    with pytest.raises(FileNotFoundError, match="too old"):
-        list(log.read())
-    mixed.start(0, ROOT)
-    mixed.write()
-    assert texts(log.read()) == mixed.sent
