@@ -11,7 +11,7 @@ import pytest
 from tests.support.cli import votesync
 from tests.support.projects import generated
 from votesync_cli import system
-from votesync_cli.cluster.engines.docker.images.buildkit import has_here_document
+from votesync_cli.cluster.engines.docker.images.buildkit import copy_dockerfile, has_here_document
 from votesync_cli.cluster.engines.docker.images.composed_images import differ_only_in_data, list_commands
 from votesync_cli.cluster.engines.docker.images.context_archive import pack_context, warn_of_private_keys
 from votesync_cli.cluster.engines.docker.images.tags import read_base_image
@@ -135,7 +135,7 @@ def test_a_new_file_gets_a_warning_if_its_nodes_would_run_different_images(tmp_p
 @pytest.mark.parametrize("requested", ["", "shared_data/output.txt"])
 def test_a_context_has_the_files_of_the_user_but_the_data_of_votesync_only_on_request(tmp_path, requested):
     project = write_project(tmp_path, {})
-    kept = {"Dockerfile", ".dockerignore", "shared_data/seed.txt", ".votesync/image/Dockerfile", ".votesync/tls/ca.pem"}
+    kept = {"Dockerfile", ".dockerignore", "shared_data/seed.txt", ".votesync/image/Dockerfile"}
     kept |= {"shared_data/node_1.conf", "shared_data/old-2024.csv"}
     data = {f"shared_data/{name}" for name in ("output.txt", "history/client_0.jsonl", "node_1/output.txt", ".votesync/0")}
     data |= {"shared_data/output-20261229T120000Z.txt", "shared_data/history-20261229T120000Z/client_0.jsonl"}
@@ -158,14 +158,29 @@ def list_packed(project, files, patterns, ignore_file=".dockerignore"):
         return {member.name: member for member in packed}
 
 
-@pytest.mark.parametrize("pattern", ["**/.votesync", ".votesync", ".votesync/", ".*", "*", "**/tls"])
+@pytest.mark.parametrize("pattern", ["", "*.log", "**/.votesync", ".votesync", ".votesync/", ".*", "*", "**/tls"])
 @pytest.mark.parametrize("ignore_file", [".dockerignore", "Dockerfile.dockerignore"])
-def test_keys_that_the_user_excludes_stay_out_of_a_context(tmp_path, pattern, ignore_file):
+def test_the_keys_stay_out_of_a_context(tmp_path, pattern, ignore_file):
     packed = list_packed(write_project(tmp_path, {}), [".votesync/tls/ca.key"], pattern, ignore_file)
     assert not [name for name in packed if "tls" in name]
 
 
-@pytest.mark.parametrize("pattern", ["**/.votesync", ".votesync", "**/tls", "*"])
+def test_the_keys_stay_out_of_a_context_of_buildkit(tmp_path):
+    project = write_project(tmp_path, {})
+    (tmp_path / "Dockerfile").touch()
+    copy = copy_dockerfile(project, Build(tmp_path), tmp_path)
+    assert ".votesync/tls" in copy.with_name("Dockerfile.dockerignore").read_text("utf-8").splitlines()
+
+
+def test_an_image_with_the_keys_is_not_kept_in_place_of_one_without_them(tmp_path):
+    project = write_project(tmp_path, {})
+    (tmp_path / ".votesync/tls").mkdir(parents=True)
+    new = {PurePosixPath("app/.votesync"): "directory"}
+    old = new | {PurePosixPath("app/.votesync/tls"): "directory", PurePosixPath("app/.votesync/tls/key.pem"): "secret"}
+    assert not differ_only_in_data(old, new, project, tmp_path)
+
+
+@pytest.mark.parametrize("pattern", ["", "**/.votesync", ".votesync", "**/tls", "*"])
 def test_an_exception_brings_back_no_other_file_of_an_excluded_directory(tmp_path, pattern):
     files = [".votesync/tls/authority/key.pem", ".votesync/tls/clients/token"]
     packed = list_packed(write_project(tmp_path, {}), files, f"{pattern}\n!.votesync/tls/clients")

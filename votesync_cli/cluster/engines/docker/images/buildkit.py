@@ -18,7 +18,7 @@ from docker.api.client import APIClient
 from votesync_cli.advice import quote_word
 from votesync_cli.cluster.engines.docker.contexts import find_context_name
 from votesync_cli.cluster.engines.docker.images.content import read_last_step
-from votesync_cli.cluster.engines.docker.images.context_archive import list_data_patterns, read_ignore_file
+from votesync_cli.cluster.engines.docker.images.context_archive import list_excluded_patterns, read_ignore_file
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, run_docker_tool
 from votesync_cli.cluster.project.node_source import DOCKERFILE
@@ -89,7 +89,7 @@ def copy_dockerfile(project: ComposeProject, build: Build, directory: Path) -> P
     """
     copy = Path(tempfile.mkdtemp(dir=directory), build.dockerfile_path.name)
     shutil.copyfile(build.dockerfile_path, copy)
-    patterns = [*list_data_patterns(project, build.context), read_ignore_file(build)]
+    patterns = [*list_excluded_patterns(project, build.context), read_ignore_file(build)]
     Path(f"{copy}.dockerignore").write_text("\n".join(patterns), "utf-8")
     return copy
 

@@ -1,7 +1,7 @@
 """Says which files of a build's context are left out, and packs the others for the engine's classic builder.
 
-Beside what the user excludes, that is the data which votesync writes while the cluster runs. With `COPY . .`, it would change
-the image at every `up`, and so recreate every container.
+Beside what the user excludes, these are the cluster's keys and the data which votesync writes while the cluster runs. With
+`COPY . .`, the data would change the image at every `up`, and so recreate every container.
 """
 
 from __future__ import annotations
@@ -51,14 +51,23 @@ def list_data_patterns(project: ComposeProject, context: Path) -> Iterator[str]:
     """
     if state_dir := glob.escape(_find_inner_path(project.state_dir, context)):
         names = sorted(path.name for path in project.state_dir.glob("*"))
-        copyable = project.paths.image.name, project.paths.tls.name  # a Dockerfile may want these
-        data = [name for name in names if name not in copyable]
+        data = [name for name in names if name not in {project.paths.image.name, project.paths.tls.name}]
         yield from [state_dir] if data == names else (f"{state_dir}/{glob.escape(name)}" for name in data)
     if shared_dir := find_relative_path(project.shared_dir, context):
         yield from (Path(glob.escape(shared_dir), name).as_posix() for name in _SHARED_FILES)
     for node in project.nodes if project.node_kind.is_built_in else ():
         if node.data_dir and (data_dir := _find_inner_path(node.data_dir, context)):
             yield f"{glob.escape(data_dir)}/*"
+
+
+def list_excluded_patterns(project: ComposeProject, context: Path) -> Iterator[str]:
+    """Yield the patterns that exclude votesync's data and the cluster's keys from a context.
+
+    The keys do not count as data: an image that differs from a new one only in data is kept, but one with keys must not be.
+    """
+    yield from list_data_patterns(project, context)
+    if keys := _find_inner_path(project.paths.tls, context):
+        yield glob.escape(keys)
 
 
 def read_ignore_file(build: Build) -> str:
@@ -80,7 +89,7 @@ def _list_user_patterns(build: Build) -> list[str]:
 
 
 def warn_of_private_keys(project: ComposeProject, builds: Iterable[Build]) -> None:
-    """Warn if the cluster's private keys are in the context of a build. They stay in it, since a Dockerfile may need them.
+    """Warn if the user's own patterns leave the cluster's private keys in a context. Docker's commands read only those.
 
     Raises: EnvironmentFault.
     """
@@ -92,7 +101,7 @@ def warn_of_private_keys(project: ComposeProject, builds: Iterable[Build]) -> No
         if not all(matcher.matches(key) for key in keys if key):
             line = _find_inner_path(directory, build.context)
             print_warning(
-                f"The cluster's private keys are in the context of a build, so `COPY . .` would put them into the"
+                f"If you build with `docker` or `docker compose`, `COPY . .` puts the cluster's private keys into the"
                 f" image. Add the line `{line}` to {relative_to_cwd(ignore_file)}."
             )
 
@@ -105,7 +114,7 @@ def pack_context(project: ComposeProject, build: Build) -> tuple[IO[bytes], str]
     inner_path = _find_inner_path(build.dockerfile_path, build.context)
     with translate_os_errors(build.context):
         lines = _list_user_patterns(build)
-        patterns = [*list_data_patterns(project, build.context), *lines]  # the last match counts
+        patterns = [*list_excluded_patterns(project, build.context), *lines]  # the last match counts
         paths = _list_included_paths(build.context, [*patterns, f"!{inner_path or _OUTSIDE_DOCKERFILE}"])
         if misread := [line for line in lines if _MISREAD_PATTERN.search(line)]:
             print_warning(
