@@ -85,7 +85,7 @@ class Proof(IntEnum):
 
     NOTHING = 0  # it may be in the file or not, and somebody else may have used the number
     TEXT = 1  # its `invoke` and its `ok` are in one section, so this text is in the file under this number
-    EVERY_ATTEMPT = 2  # the section is numbered, so the block has the time and the node of a recorded attempt
+    EVERY_ATTEMPT = 2  # they are numbered and of one boot, so the block has the time and the node of a recorded attempt
 
 
 @dataclass(slots=True, eq=False)
@@ -294,7 +294,9 @@ class SessionHistory:
             self.late.add(index)
         if self._is_in_section(index):
             is_numbered = self._section is not None and self._section.is_numbered
-            proof = Proof.EVERY_ATTEMPT if is_numbered else Proof.TEXT
+            # A power cut may have erased an attempt, and the next `begin` then numbers the lines without a gap.
+            is_same_boot = self.clocks[index] == self._clock
+            proof = Proof.EVERY_ATTEMPT if is_numbered and is_same_boot else Proof.TEXT
             self.proofs[index] = max(self.proofs[index], proof)
             self.failed.discard(index)
             if index in self.versions:

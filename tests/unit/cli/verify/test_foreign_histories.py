@@ -209,6 +209,23 @@ def test_invariant_58_the_file_may_have_any_try_of_a_message(tmp_path, node, tim
     assert failed_rules(verdicts(tmp_path, closed_round((node, "a", time, "x")), [retried(tmp_path)])) == broken
 
 
+@pytest.mark.parametrize(
+    "again",
+    [
+        pytest.param({"event": "resend", "session": "a", "from": 1, "to": 1, "node": 0, "mono": 9}, id="a resend"),
+        pytest.param(sent("a", 1, "x", mono=9), id="another invoke"),
+    ],
+)
+@pytest.mark.parametrize(
+    ("boot", "status"),
+    [pytest.param("next", Status.NOT_CHECKED, id="after a reboot"), pytest.param("b", Status.FAIL, id="after a kill")],
+)
+def test_only_a_reboot_can_have_erased_the_try_through_the_node_that_the_file_names(tmp_path, again, boot, status):
+    lines = [begins("a"), sent("a", 1, "x"), begins("a", ts=2.0, boot=boot), again, answer("a", 1)]
+    path = put(tmp_path / "h.jsonl", *number_history(lines))
+    assert verdicts(tmp_path, closed_round((2, "a", 51, "x")), [path])["no-invention"].status is status
+
+
 @pytest.mark.parametrize(("sent_at", "broken"), [(140, set()), (160, {"real-time"})])
 def test_promise_5_holds_for_a_message_that_was_sent_again_with_a_new_time(tmp_path, sent_at, broken):
     other = put(tmp_path / "b.jsonl", begins("b"), sent("b", 1, "x", mono=sent_at), answer("b", 1, mono=300))
