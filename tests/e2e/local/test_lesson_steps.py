@@ -50,6 +50,26 @@ def test_a_step_that_sends_a_message_ends_only_when_the_page_has_its_round(make_
             watcher.join()
 
 
+def test_only_the_printed_address_shows_the_messages_of_a_page_that_is_not_shared(make_cluster):
+    cluster = make_cluster("private", 1)
+    cluster.up("--clients", "0", "--tls")
+    cluster.cli("send", "paid 12.50")
+    command = [sys.executable, "-m", "votesync_cli", "live", "--json"]
+    with subprocess.Popen(command, cwd=cluster.directory, stdout=subprocess.PIPE, text=True) as live:
+        try:
+            url = urlsplit(json.loads(live.stdout.readline())["url"])
+
+            def get_status(path):
+                with contextlib.closing(HTTPConnection(url.netloc, timeout=LIMIT)) as connection:
+                    connection.request("GET", path)
+                    return connection.getresponse().status
+
+            assert [get_status(path) for path in (url.path, f"{url.path}events")] == [200, 200]
+            assert [get_status(path) for path in ("/", "/events", "/guess/")] == [404, 404, 404]
+        finally:
+            live.terminate()
+
+
 def test_ending_live_heals_the_faults_of_its_lesson(make_cluster):
     cluster = make_cluster("ended", 3)
     cluster.up("--clients", "0", "--faults")
@@ -61,7 +81,8 @@ def test_ending_live_heals_the_faults_of_its_lesson(make_cluster):
 
             def control(operation):
                 with contextlib.closing(HTTPConnection(url.netloc, timeout=LIMIT)) as connection:
-                    connection.request("POST", "/lesson", json.dumps({"op": operation, "name": "split-brain"}), headers)
+                    body = json.dumps({"op": operation, "name": "split-brain"})
+                    connection.request("POST", f"{url.path}lesson", body, headers)
                     return connection.getresponse().status == 200
 
             until(lambda: control("start"), "the lesson begins")

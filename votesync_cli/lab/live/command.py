@@ -82,12 +82,12 @@ def live(
     is_shared = share or address is not None
     server_socket = network.listen("0.0.0.0" if is_shared else "127.0.0.1", port, DEFAULT_PORT, PORTS_TO_TRY)
     bound_port = server_socket.getsockname()[1]
-    own_url = f"http://127.0.0.1:{bound_port}/"
     with server_socket, contextlib.ExitStack() as stack:
         guest_url = None
         if is_shared:
             guest_url = network.build_guest_url(address or network.choose_address(network.list_adapters()), bound_port)
         guard = Guard(_list_host_names(guest_url), secrets.token_urlsafe(12), is_shared, time.monotonic)
+        own_url = f"http://127.0.0.1:{bound_port}{guard.path}"
         if run is not None:
             text = render_recorded_page(global_options, run)
             app = build_page_app(guard, lambda: text)

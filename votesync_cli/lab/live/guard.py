@@ -1,4 +1,4 @@
-"""Access control for the page: the allowed origins, the presenter's key, and rate limits for guests. Does no I/O."""
+"""Access control for the page: its path, the allowed origins, the presenter's key, and rate limits for guests. Does no I/O."""
 
 from __future__ import annotations
 
@@ -26,6 +26,14 @@ class Guard:
     guests_may_write: bool = True
     _last_sent: dict[str, float] = field(default_factory=dict)
     _recent_times: list[float] = field(default_factory=list)
+
+    @property
+    def path(self) -> str:
+        """The path of the page. Unless the page is shared, it is secret, since every user of this machine reaches the port.
+
+        The address bar shows it, so it must not reveal the key.
+        """
+        return "/" if self.is_shared else f"/{hmac.digest(self.key.encode(), b'path', 'sha256').hex()[:24]}/"
 
     def is_same_origin(self, headers: Mapping[str, str]) -> bool:
         """Return whether a request comes from this page, and not from another site or through DNS rebinding.

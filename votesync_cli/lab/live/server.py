@@ -14,7 +14,7 @@ from starlette.datastructures import MutableHeaders
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
 from starlette.responses import HTMLResponse, JSONResponse, PlainTextResponse, Response, StreamingResponse
-from starlette.routing import Route
+from starlette.routing import Mount, Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from votesync_cli.errors import VotesyncError
@@ -78,7 +78,10 @@ def build_page_app(guard: Guard, render_page: Callable[[], str], live: LiveHandl
     routes = [Route("/", lambda _: HTMLResponse(render_page()))]
     if live:
         routes += live.routes()
-    app = Starlette(routes=routes, exception_handlers={HTTPException: _error_response, VotesyncError: _error_response})
+    app = Starlette(
+        routes=[Mount(guard.path, routes=routes)],
+        exception_handlers={HTTPException: _error_response, VotesyncError: _error_response},
+    )
     return OriginFilter(app, guard)
 
 
