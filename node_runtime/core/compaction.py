@@ -54,13 +54,18 @@ def _is_safe_in_copy(core: CoreState, base: Round) -> bool:
 
 
 def _is_needed_by_peer(core: CoreState, base: Round) -> bool:
-    """Return True if a live member still lacks rounds up to `base`, and this leader can afford to keep them."""
+    """Return True if a live member still lacks rounds up to `base`, and this leader can afford to keep them.
+
+    A member that waits for a damaged round does not count. The other nodes may have deleted that round, and then only a
+    checkpoint gets the member past it (invariant 103).
+    """
     if not isinstance(core.role, Leader):
         return False
     if core.log.last.end - base.end > core.compaction.max_retained_bytes:
         return False
     cutoff = core.now - AWAY_AFTER * core.timing.election_max
-    return any(peer.match_index < base.index and peer.heard_at >= cutoff for peer in core.role.peers.values())
+    served = [peer for peer in core.role.peers.values() if peer.heard_at >= cutoff and not peer.is_blocked]
+    return any(peer.match_index < base.index for peer in served)
 
 
 def on_resume_tasks(core: CoreState, item: ResumeTasks) -> None:

@@ -224,8 +224,6 @@ def _run_periodic_checks(core: CoreState) -> None:
     """Run the checks that are due a few times per second."""
     compaction.maybe_compact(core)
     health.watch_progress(core)
-    if core.damage and isinstance(core.role, Leader):
-        damage.hand_over_if_blocked(core, core.role)
 
 
 def _run_leader(core: CoreState, role: Leader) -> None:

@@ -6,11 +6,8 @@ it still knows the end of its log, which is all that an election compares.
 
 from __future__ import annotations
 
-from node_runtime.core import members
-from node_runtime.core.state import CoreState, Leader
-from node_runtime.core.steps import FILE, JOURNAL, Damage, DamageFound, DamageRepaired, HandOver
-
-HAND_OVER_AFTER = 10  # election timeouts for which a member may wait for rounds that the leader cannot read
+from node_runtime.core.state import CoreState
+from node_runtime.core.steps import FILE, JOURNAL, Damage, DamageFound, DamageRepaired
 
 
 def on_found(core: CoreState, item: DamageFound) -> None:
@@ -44,22 +41,3 @@ def on_journal_restored(core: CoreState) -> None:
     for damage in list(core.damage.values()):
         if damage.part == JOURNAL:
             on_repaired(core, DamageRepaired(damage))
-
-
-def hand_over_if_blocked(core: CoreState, leader: Leader) -> None:
-    """Transfer leadership if a member needs rounds that this leader can neither read nor fetch (invariant 103).
-
-    Nodes of older versions do not answer requests for rounds, but they do send them once they lead. This is tried only once for
-    each damaged round, because all journals may have the same damage.
-    """
-    cutoff = core.now - HAND_OVER_AFTER * core.timing.election_max
-    for blocked in leader.peers.values():
-        if blocked.blocked_since is None or blocked.blocked_since > cutoff:
-            continue
-        if blocked.next_index in core.handed_over_for:
-            continue
-        for node, progress in leader.peers.items():
-            if progress.match_index >= blocked.next_index and not members.rejection_reason(core, HandOver(node)):
-                core.handed_over_for.add(blocked.next_index)
-                members.on_hand_over(core, HandOver(node))
-                return

@@ -226,7 +226,7 @@ def send_ballots(core: CoreState, leader: Leader) -> None:
             continue
         if progress.next_index <= core.log.decided and _check_blocked(core, progress, is_heartbeat_due):
             continue
-        progress.blocked_since = None
+        progress.is_blocked = False
         rounds = _rounds_to_send(core, progress, is_heartbeat_due)
         if rounds is not None:
             _send_ballot(core, leader, peer, rounds, cache)
@@ -242,7 +242,7 @@ def _check_blocked(core: CoreState, progress: PeerProgress, is_heartbeat_due: bo
     """
     if progress.previous_round is not None or core.log.is_in_memory(progress.next_index - 1):
         return False
-    if progress.blocked_since is not None and not is_heartbeat_due:
+    if progress.is_blocked and not is_heartbeat_due:
         return True
     needs_probe = progress.probing and not progress.probe_sent
     if not (is_heartbeat_due or _can_send(core, progress) or needs_probe):
@@ -250,8 +250,7 @@ def _check_blocked(core: CoreState, progress: PeerProgress, is_heartbeat_due: bo
     indexes = (progress.next_index - 1, min(progress.next_index, core.log.last.index))
     if all(core.log.round_if_intact(index) is not None for index in indexes):
         return False
-    if progress.blocked_since is None:
-        progress.blocked_since = core.now
+    progress.is_blocked = True
     return True
 
 

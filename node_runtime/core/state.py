@@ -89,7 +89,7 @@ class PeerProgress:
     is_voter: bool = True  # False for a learner
     journal: bytes = ANY_JOURNAL  # the id of the peer's journal; votes from any other journal are ignored (invariant 76)
     caught_up_since: int | None = None  # since when a learner has kept up with the log
-    blocked_since: int | None = None  # since when the peer has waited for rounds that are damaged in the leader's journal
+    is_blocked: bool = False  # the peer waits for rounds that are damaged in the leader's journal
     paused_until: int = 0  # until then it gets only heartbeats, because it has found a round invalid
 
     def start_probe(self, next_index: int, request: int) -> None:
@@ -480,7 +480,6 @@ class CoreState:
     # Health
     progress: ClusterProgress = field(default_factory=ClusterProgress)
     damage: dict[tuple[str, int], Damage] = field(default_factory=dict)  # not repaired yet
-    handed_over_for: set[int] = field(default_factory=set)  # damaged rounds for which it has given up leadership
 
     # Clients
     intake: Intake

@@ -28,7 +28,7 @@ LEVEL = 1
 
 # Special values of `Fetch.checkpoint`, which otherwise is the round of a checkpoint.
 FETCH_FILE = 0
-FETCH_ROUNDS = 2**64 - 1  # versions before 0.3.0 answer that they have no such checkpoint
+FETCH_ROUNDS = 2**64 - 1
 
 MAX_NODES = 64
 MAX_MESSAGE = 16 * 1024

@@ -69,6 +69,7 @@ MUTANTS = (
         "if node not in silent_members(core, leader) and _has_lost_data(core):",
         "if False:",
     ),
+    mutant("a leader keeps a damaged round for a member", "103", "core/compaction.py", " and not peer.is_blocked", ""),
     mutant(
         "damage that cannot be repaired is not reported",
         "104",

@@ -77,7 +77,7 @@ def test_a_node_that_catches_up_waits_at_a_damaged_round_until_it_is_repaired():
     damaged = {8}
     group, _ = catch_up_from_journal(damaged)
     assert group.peers[2].state.log.last.index == 7
-    assert group.peers[0].leader_state.peers[2].blocked_since is not None
+    assert group.peers[0].leader_state.peers[2].is_blocked
     damaged.clear()
     group.advance(200)
     assert group.peers[2].state.log.last.index == 13

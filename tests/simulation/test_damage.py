@@ -38,7 +38,7 @@ def events(node, kind):
 
 
 def serve_no_rounds(world, nodes):
-    """These nodes behave like those of 0.2.0."""
+    """Lose the rounds that these nodes send for a repair."""
     world.network.lose = lambda link, message: (
         link[0] in nodes and isinstance(message, FetchReply) and message.checkpoint == FETCH_ROUNDS
     )
@@ -204,15 +204,19 @@ def test_invariant_103_a_leader_with_damage_keeps_the_members_that_may_have_the_
     assert not rejection_reason(leader.state, RemoveMember(alive.id))
 
 
-def test_invariant_103_a_leader_that_cannot_get_rounds_for_a_member_hands_over():
-    world = running(10, spares=1, **NO_CHECKPOINTS)
-    leader = world.leader
-    serve_no_rounds(world, range(4))
-    flip_round(leader, 5)
-    leader.enqueue_input(AddMember(3, "node:3"))
-    world.until(lambda: 3 in leader.state.voters)
-    assert world.leader is not leader
-    assert leader.starts == 1
+@pytest.mark.parametrize("damaged", [pytest.param(1, id="the next round"), pytest.param(8, id="a later round")])
+def test_invariant_103_a_member_gets_a_checkpoint_if_only_the_leader_has_kept_its_rounds_and_they_are_damaged(damaged):
+    world = running(0)
+    leader, (other, slow) = world.leader, world.followers
+    world.network.lose = lambda link, message: link[1] == slow.id and getattr(message, "rounds", ())
+    world.write(60)
+    index = slow.state.log.last.index + damaged
+    assert leader.state.log.base.index < index <= other.state.log.base.index
+    flip_round(leader, index)
+    world.network.lose = None
+    world.until(lambda: world.content(slow.id) == world.truth.file)
+    world.until(lambda: not any(node.state.damage for node in world.nodes))
+    world.end()
 
 
 # --- events and counters ---
