@@ -7,7 +7,7 @@ have one, so a node also looks for locks with another name.
 A node holds two locks, because a file can change its name and a name can change its file:
 
 - The empty file `.votesync/<file>.locks/<node>.<cluster>`, beside the file that `output.txt` resolves to. This lock stays when
-  an editor replaces `output.txt`, and it is the only one that nodes of 0.6.0 know.
+  an editor replaces `output.txt`.
 - One byte of `output.txt` itself, far beyond its end. This lock is seen through hard links, and through mounts of the file
   alone. The offset of the byte says which node holds it.
 """

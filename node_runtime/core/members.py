@@ -299,11 +299,15 @@ def next_member_list(core: CoreState, leader: Leader) -> Members | None:
         return None
 
     wanted = _changed_members(core, leader)
-    if not wanted and (_can_record_journals(core, leader) or level_to_raise(core, core.members)):
-        wanted = core.members  # the same nodes, proposed again to record their journals or to raise the level
     if not wanted:
-        leader.is_pausing = _awaits_first_list(core, leader)
-        return None
+        knows_new_journals = _with_journals(core, leader, core.members) != core.members
+        if knows_new_journals and _awaits_first_answers(core, leader):
+            leader.is_pausing = True  # no message is proposed until a list names the journals (invariant 84)
+            return None
+        if not knows_new_journals and not level_to_raise(core, core.members):
+            leader.is_pausing = False
+            return None
+        wanted = core.members  # the same nodes, proposed again to record their journals or to raise the level
     leader.is_pausing = True
     if log.decided < log.last.index:
         return None
@@ -336,30 +340,11 @@ def _changed_members(core: CoreState, leader: Leader) -> Members | None:
     return None
 
 
-def _awaits_first_list(core: CoreState, leader: Leader) -> bool:
-    """Return True if this is a new cluster, which proposes no message until a list names the journals (invariant 84)."""
-    return not core.log.member_lists and core.log.last.end == 0 and not _has_older_version(core, leader)
-
-
-def _has_older_version(core: CoreState, leader: Leader) -> bool:
-    """Return True if a node votes without naming its journal. Such a node is too old to read a list of members."""
-    if core.identity.journal == ANY_JOURNAL:
-        return True
-    return any(progress.answered_request and progress.journal == ANY_JOURNAL for progress in leader.peers.values())
-
-
-def _can_record_journals(core: CoreState, leader: Leader) -> bool:
-    """Return True if the leader knows journals that the list of members does not name yet, and should record them now."""
-    unnamed = [member.node_id for member in core.members if member.journal == ANY_JOURNAL]
-    unknown = [node for node in unnamed if node != core.me and leader.peers[node].journal == ANY_JOURNAL]
-    if len(unknown) == len(unnamed) or _has_older_version(core, leader):
+def _awaits_first_answers(core: CoreState, leader: Leader) -> bool:
+    """Return True while the first list waits, for one heartbeat, for members that have not named their journals."""
+    if core.log.member_lists or len(leader.recently_decided) > 1:
         return False
-    if not unknown or core.log.member_lists:
-        return True
-    # This is the first list, and some members have not answered. A new cluster waits one heartbeat for them. If the log has
-    # messages, an older version may have written them, and a silent member may still run it: then wait for all members.
-    is_new_cluster = core.log.last.end == 0
-    return is_new_cluster and len(leader.recently_decided) > 1
+    return any(progress.journal == ANY_JOURNAL for progress in leader.peers.values())
 
 
 def level_to_raise(core: CoreState, members: Members) -> int:
@@ -375,7 +360,7 @@ def level_to_raise(core: CoreState, members: Members) -> int:
 
 
 def members_below_level(core: CoreState, members: Members) -> list[NodeId]:
-    """Return the members that run an older version, or that may do so because they are not connected."""
+    """Return the members that cannot follow this version's level, or that are not connected and so have not named theirs."""
     others = [member.node_id for member in members if member.node_id != core.me]
     return [node for node in others if core.links.levels.get(node, 0) < LEVEL]
 

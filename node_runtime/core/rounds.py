@@ -44,7 +44,7 @@ class PendingMessages:
         """Add the messages that continue their session, and return how many were added.
 
         Duplicates are dropped. So are messages after a gap, because sequence numbers have no gaps (invariant 36); their node
-        forwards them again. Nothing is added while the byte limit is exceeded, which only nodes of older versions can cause.
+        forwards them again. Nothing is added while the byte limit is exceeded, so that a faulty peer cannot fill the memory.
         """
         if self.bytes > MAX_PENDING_BYTES:
             return 0

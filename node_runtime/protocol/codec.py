@@ -47,8 +47,7 @@ from node_runtime.protocol.round_codec import decode_members, encode_members, pa
 from node_runtime.protocol.wire import Reader, encode_columns, encode_name
 
 PROTOCOL_VERSION = 4
-OLDEST_VERSION = 4  # the oldest version that a hello can offer; version 2 has a different hello
-LEGACY_VERSION = 2  # the legacy version, of the first release: its nodes send a hello of that version, and never answer one
+OLDEST_VERSION = 4  # the oldest version that this node speaks
 MAGIC = b"VS"
 _TLS = b"\x16\x03"  # the first bytes of a TLS connection
 MAX_FRAME = 8 * 1024 * 1024
@@ -56,7 +55,6 @@ MAX_FRAME = 8 * 1024 * 1024
 _BATCH = struct.Struct("<QHI")  # the start of a `Forward`: term, number of sessions, number of messages
 FRAME = struct.Struct("<2sBB8sHII")  # magic, version, type, cluster tag, sender, length, checksum
 _HEAD = struct.Struct("<2sBB8sHI")  # the part of it that the checksum covers
-_VERSION_OFFSET = 2
 _KIND_OFFSET = 3
 
 # Handshake frames have version 0. Their format never changes, so any two nodes can find out whether they share a version.
@@ -92,9 +90,6 @@ _TRANSFER = struct.Struct("<QQQQ")  # term, checkpoint, offset, and a size
 _JOINS = struct.Struct("<Q16s")
 _MAX_FETCH_OFFSET = 1 << 53
 
-_BYTES_ADDED_SINCE_LEGACY = {1: 1, 2: 16, 4: 16}  # by message type; they were all added at the end
-_FIRST_NON_LEGACY_KIND = 9  # the legacy version has only the message types below this
-
 
 def encode_frame(tag: bytes, sender: int, message: PeerMessage) -> bytes:
     """Encode a message as a frame: a header, then the payload. The checksum covers both."""
@@ -107,23 +102,8 @@ def encode_hello(tag: bytes, sender: int, oldest: int = OLDEST_VERSION, newest: 
     return _frame(tag, sender, HELLO, _VERSION_RANGE.pack(oldest, newest), _HANDSHAKE_VERSION)
 
 
-def encode_legacy_hello(tag: bytes, sender: int) -> bytes:
-    """Encode the first frame of a connection to a node of the legacy version. That node does not answer it."""
-    return _frame(tag, sender, HELLO, b"", LEGACY_VERSION)
-
-
-def to_legacy_frame(frame: bytes) -> bytes:
-    """Convert a frame to the legacy version. Return no bytes if that version has no such message."""
-    _, version, kind, tag, sender, length, _ = FRAME.unpack_from(frame)
-    if kind >= _FIRST_NON_LEGACY_KIND or version == _HANDSHAKE_VERSION:
-        return b""
-    legacy_length = length - _BYTES_ADDED_SINCE_LEGACY.get(kind, 0)
-    payload = frame[FRAME.size : FRAME.size + legacy_length]
-    return _frame(tag, sender, kind, payload, LEGACY_VERSION)
-
-
 class HelloAnswer(NamedTuple):
-    """The decoded answer to a hello. `problem` is the reason for a refusal. `journal` is `ANY_JOURNAL` if it was not given."""
+    """The decoded answer to a hello. A refusal has its reason in `problem`, and names no journal and no level."""
 
     node: int
     journal: bytes = ANY_JOURNAL
@@ -131,13 +111,11 @@ class HelloAnswer(NamedTuple):
     level: int = 0
 
 
-def encode_hello_answer(
-    tag: bytes, sender: int, problem: str = "", journal: bytes = ANY_JOURNAL, identity: bytes = b""
-) -> bytes:
+def encode_hello_answer(tag: bytes, sender: int, problem: str = "", journal: bytes = ANY_JOURNAL) -> bytes:
     """Encode the answer to a hello: a refusal if there is a `problem`, or else a welcome that names this node's journal."""
     if problem:
         return _frame(tag, sender, REFUSAL, problem.encode()[:MAX_REASON], _HANDSHAKE_VERSION)
-    return _frame(tag, sender, WELCOME, _WELCOME.pack(PROTOCOL_VERSION, journal, LEVEL) + identity, _HANDSHAKE_VERSION)
+    return _frame(tag, sender, WELCOME, _WELCOME.pack(PROTOCOL_VERSION, journal, LEVEL), _HANDSHAKE_VERSION)
 
 
 def read_hello_answer(data: bytes, tag: bytes) -> HelloAnswer | None:
@@ -161,7 +139,9 @@ def read_hello_answer(data: bytes, tag: bytes) -> HelloAnswer | None:
         return HelloAnswer(sender, problem=payload.decode(errors="replace"))
     if cluster != tag:
         raise PeerProtocolError("a node of another cluster answers there")
-    _, journal, level = _WELCOME.unpack_from(payload.ljust(_WELCOME.size, b"\0"))  # older versions send fewer fields
+    if length < _WELCOME.size:
+        raise PeerProtocolError("an incomplete welcome")
+    _, journal, level = _WELCOME.unpack_from(payload)  # other versions may append to the payload
     return HelloAnswer(sender, journal, level=level)
 
 
@@ -177,7 +157,7 @@ def read_header(data: bytes | bytearray, start: int, tag: bytes) -> tuple[int, i
         if magic == _TLS:
             raise PeerProtocolError("speaks TLS, but this node does not")
         raise PeerProtocolError("not a votesync peer (wrong magic number)")
-    if version != PROTOCOL_VERSION and version != LEGACY_VERSION and (version, kind) != (_HANDSHAKE_VERSION, HELLO):
+    if version != PROTOCOL_VERSION and (version, kind) != (_HANDSHAKE_VERSION, HELLO):
         raise PeerVersionError(_describe_version_mismatch(version))
     if cluster != tag:
         raise PeerProtocolError("belongs to another cluster")
@@ -199,14 +179,9 @@ def read_message(data: bytes | bytearray, start: int, stop: int) -> PeerMessage 
     if zlib.crc32(payload, zlib.crc32(data[start:checksum_offset])) != checksum:
         raise PeerProtocolError("wrong checksum")
     kind = data[start + _KIND_OFFSET]
-    is_legacy = data[start + _VERSION_OFFSET] == LEGACY_VERSION
     if kind == HELLO:
-        if not is_legacy:
-            _check_hello_versions(payload)
+        _check_hello_versions(payload)
         return None
-    if is_legacy and kind in _BYTES_ADDED_SINCE_LEGACY:
-        padding = bytes(_BYTES_ADDED_SINCE_LEGACY[kind])  # the missing fields are zero
-        payload = memoryview(bytes(payload) + padding)
     try:
         return _DECODERS[kind](payload)
     except (ValueError, IndexError, struct.error) as error:
@@ -216,11 +191,6 @@ def read_message(data: bytes | bytearray, start: int, stop: int) -> PeerMessage 
 def is_hello(data: bytes | bytearray, start: int) -> bool:
     """Return True if the frame at `start` is a hello, which means that its sender understands a refusal."""
     return data[start : start + _KIND_OFFSET + 1] == MAGIC + bytes((_HANDSHAKE_VERSION, HELLO))
-
-
-def is_legacy_hello(data: bytes | bytearray, start: int) -> bool:
-    """Return True if the frame at `start` is the hello of a node of the legacy version."""
-    return data[start : start + _KIND_OFFSET + 1] == MAGIC + bytes((LEGACY_VERSION, HELLO))
 
 
 def _describe_version_mismatch(version: int) -> str:
@@ -280,7 +250,7 @@ def _decode_ballot(payload: memoryview) -> Ballot:
 def _encode_forward(forward: Forward) -> bytes:
     """Encode forwarded messages like a round: the names of the sessions, columns of integers, then the blocks.
 
-    The names of demo clients are repeated after all names. No message refers to these, so nodes before 0.18.0 ignore them.
+    The names of demo clients are repeated after all names.
     """
     messages = forward.messages
     message_sessions = list(map(_session_of, messages))

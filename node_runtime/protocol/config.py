@@ -108,7 +108,7 @@ def scale_timeouts(tunables: Tunables, members: int) -> Tunables:
 
     When all nodes time out, each asks all others for their votes. If a machine cannot handle that many messages within the
     election timeout, the nodes time out again, and never stop. Heartbeats stay frequent enough for a node with the timeouts of
-    a small cluster, such as one of an older version.
+    a small cluster, such as one that has not yet learned that the cluster has grown.
     """
     factor = (members - 8) / 8
     factors = {"election_min_ms": factor, "election_max_ms": factor, "turn_timeout_ms": factor, "heartbeat_ms": min(factor, 3)}
@@ -174,11 +174,6 @@ class NodeConfig:
         """
         name = f"{self.cluster}/{self.generation}" if self.generation else self.cluster
         return hashlib.blake2b(name.encode(), digest_size=8).digest()
-
-    @property
-    def identity_tag(self) -> bytes:
-        """Eight bytes for `cluster_id`, if there is one. Only nodes of 0.14.0 read them, to avoid a copy of their project."""
-        return hashlib.blake2b(self.cluster_id.encode(errors="replace"), digest_size=8).digest() if self.cluster_id else b""
 
     @classmethod
     def from_env(cls, env: Mapping[str, str]) -> NodeConfig:

@@ -421,17 +421,24 @@ def test_invariant_84_a_node_that_is_late_is_named_when_it_comes():
     assert ANY_JOURNAL not in [each.journal for each in made.peers[0].state.log.members]
 
 
-def test_invariant_84_nobody_writes_a_list_that_a_member_of_an_older_version_could_not_read():
+@pytest.mark.parametrize("down", [pytest.param([], id="all nodes run"), pytest.param([2], id="a node is down")])
+def test_invariant_84_a_stored_log_without_a_list_gets_one_before_its_next_message(down):
+    earlier = Group(3)
+    earlier.elect()
+    earlier.submit(0, make_message("a", 1, 1, 0))
+    earlier.advance(500)
+    assert not earlier.peers[0].state.log.members
     made = Group(4, first=3)
-    made.peers[1].state.identity.journal = ANY_JOURNAL  # a node that does not name its journal
-    made.elect()
-    made.submit(0, make_message("a", 1, 1, 0))
+    made.file[:] = earlier.file
+    for old in earlier.peers:
+        made.restart(old.me, hard=old.hard, journal=old.journal, decided=old.state.log.decided)
+    made.drop = without(*down)
+    leader = made.elect()
+    made.submit(0, make_message("a", 2, 2, 0))
     made.advance(500)
-    assert made.peers[0].acks
-    assert not made.peers[0].state.log.members
-    made.peers[1].state.identity.journal = member(1).journal
-    made.advance(500)
-    assert made.peers[0].state.log.members
+    log = leader.state.log
+    assert [each.node_id for each in log.members if each.journal == ANY_JOURNAL] == down
+    assert [(seq, index > log.members_round > 0) for _, _, seq, index, _ in leader.acks] == [(2, True)]
 
 
 def test_invariant_88_a_former_member_says_nothing_about_its_successor():

@@ -19,7 +19,7 @@ from node_runtime.errors import PeerProtocolError, PeerVersionError
 from node_runtime.net.listener import Listener
 from node_runtime.net.tls_transport import TlsTransport
 from node_runtime.platform import find_tcp_option
-from node_runtime.protocol.codec import FRAME, encode_hello_answer, is_hello, is_legacy_hello, read_header, read_message
+from node_runtime.protocol.codec import FRAME, encode_hello_answer, is_hello, read_header, read_message
 from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import ANY_JOURNAL, MAX_NODES, NodeId, PeerMessage
 from node_runtime.tls import TlsError, peer_identity, server_context
@@ -124,9 +124,8 @@ class PeerServer:
         self.tag = config.cluster_tag
         self.me = config.node
         self.peers = set(config.peers) - {config.node}
-        self.early_peers: set[NodeId] = set()  # peers whose last hello used the early version of the protocol
         self.incompatible_peers: dict[NodeId, str] = {}  # nodes that share no protocol version with this one, with advice
-        self.welcome = encode_hello_answer(self.tag, config.node, journal=journal, identity=config.identity_tag)
+        self.welcome = encode_hello_answer(self.tag, config.node, journal=journal)
         self.encode_refusal = partial(encode_hello_answer, self.tag, config.node)
         self.certificates = certificates or CertificateChecker(config.cluster)
         self.on_message = events.on_message
@@ -244,7 +243,7 @@ class InboundConnection(asyncio.Protocol):
                     break
                 message = read_message(data, offset, frame_end)
                 if message is None:  # a hello
-                    self._answer_hello(is_early=is_legacy_hello(data, offset))
+                    self._answer_hello()
                 offset = frame_end
                 if message is not None:
                     frames += 1
@@ -319,20 +318,13 @@ class InboundConnection(asyncio.Protocol):
         self.sender = sender
         self._server.on_identified(self)
 
-    def _answer_hello(self, *, is_early: bool) -> None:
-        """Reply to the first hello, which tells the peer that it was accepted. Later hellos are only keepalives.
-
-        Nodes of the early version expect no reply, and would close the connection if they got one.
-        """
+    def _answer_hello(self) -> None:
+        """Reply to the first hello, which tells the peer that it was accepted. Later hellos are only keepalives."""
         if self._transport is None or self._is_accepted or self.sender is None:
             return
         self._is_accepted = True
         self._server.incompatible_peers.pop(self.sender, None)
-        if is_early:
-            self._server.early_peers.add(self.sender)
-        else:
-            self._server.early_peers.discard(self.sender)
-            self._transport.write(self._server.welcome)
+        self._transport.write(self._server.welcome)
 
 
 def configure_socket(transport: asyncio.Transport, peer_count: int) -> None:

@@ -25,7 +25,7 @@ from node_runtime.net.resolver import resolve
 from node_runtime.net.tls_transport import TlsTransport
 from node_runtime.platform import find_tcp_option
 from node_runtime.protocol.budget import LINK
-from node_runtime.protocol.codec import encode_hello, encode_legacy_hello, read_hello_answer, to_legacy_frame
+from node_runtime.protocol.codec import encode_hello, read_hello_answer
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import ANY_JOURNAL, NodeId
 
@@ -57,7 +57,6 @@ class LinkContext:
     certificates: CertificateChecker
     tls: ssl.SSLContext | None
     dirty: list[OutboundConnection]  # connections that wait for the next flush
-    early_peers: set[NodeId]  # peers whose last hello used the early version of the protocol
     peers: set[NodeId]  # all other nodes that this one knows of
     is_member: MemberTest
     local_addresses: LocalAddresses | None  # on the local engine, these addresses replace the `addresses` of each link
@@ -71,7 +70,6 @@ class PeerLink:
         self.context = context
         self.peer = peer
         self.hello = encode_hello(context.tag, context.me)
-        self.uses_early_protocol = False  # the peer speaks the early version of the protocol
         self._expected_journal = ANY_JOURNAL  # the journal id that the member list has for this peer
         self._connected_journal = ANY_JOURNAL  # the journal id of the node that answered
         self.sent = 0  # frames
@@ -109,9 +107,7 @@ class PeerLink:
         return sum(connection.queued_bytes() for connection in self.connections or ())
 
     def sweep(self) -> None:
-        """Close the link if it has queued data but makes no progress, or if the peer has changed its protocol version."""
-        if self.connections is not None and self.uses_early_protocol != (self.peer in self.context.early_peers):
-            self._take_down("the peer speaks another version now", is_lost=False)
+        """Close the link if it has queued data but makes no progress."""
         if any(connection.is_stalled() for connection in self.connections or ()):
             self._take_down("the peer does not read", is_lost=True)
 
@@ -229,7 +225,7 @@ class PeerLink:
             self._take_down("a list of members names another journal for it", is_lost=False)
 
     def _is_replaced(self, journal: bytes) -> bool:
-        return ANY_JOURNAL not in (journal, self._expected_journal) and journal != self._expected_journal
+        return self._expected_journal not in (ANY_JOURNAL, journal)
 
     def _list_addresses(self) -> tuple[Address, ...]:
         """Return where to look for the peer. On the local engine, any other port may be a copied project's (invariant 122)."""
@@ -249,38 +245,21 @@ class PeerLink:
     async def _dial(self) -> tuple[OutboundConnection, OutboundConnection] | None:
         """Connect to the node that currently has the peer's id. Its address may differ from that of the node it replaced.
 
-        An older version does not send its journal id. Such a node is used only if no other address has the expected journal.
         Return None if the peer is at none of its addresses.
         """
-        best: tuple[OutboundConnection, OutboundConnection] | None = None
-        self.uses_early_protocol = self.peer in self.context.early_peers
-        if self.uses_early_protocol:
-            self.hello = encode_legacy_hello(self.context.tag, self.context.me)
-        else:
-            self.hello = encode_hello(self.context.tag, self.context.me)
-        addresses = self._list_addresses()
-        for address in addresses:
+        for address in self._list_addresses():
             pair = await self._dial_at(address)
             if pair is None:
                 continue
-            journal = pair[0].journal
-            if self._is_replaced(journal):
-                # The peer may be the node that was replaced, or a successor of which this node has not heard yet.
-                problem = f"the node at {address} has another journal than the list of members names"
-                _abort_all(pair)
-                self._record_error(ConnectionRefusedError(problem))
-                self.report_refusal(problem)
-            elif journal == self._expected_journal or len(addresses) == 1:
-                _abort_all(best or ())
-                best = pair
-                self._connected_journal = journal
-                break
-            elif best is None:
-                best = pair
-                self._connected_journal = journal
-            else:
-                _abort_all(pair)
-        return best
+            if not self._is_replaced(pair[0].journal):
+                self._connected_journal = pair[0].journal
+                return pair
+            # The peer may be the node that was replaced, or a successor of which this node has not heard yet.
+            problem = f"the node at {address} has another journal than the list of members names"
+            _abort_all(pair)
+            self._record_error(ConnectionRefusedError(problem))
+            self.report_refusal(problem)
+        return None
 
     async def _dial_at(self, address: Address) -> tuple[OutboundConnection, OutboundConnection] | None:
         try:
@@ -380,10 +359,6 @@ class OutboundConnection(asyncio.Protocol):
 
     def put(self, data: bytes) -> None:
         """Queue a frame, or drop it if the queue is full. An empty queue accepts a frame of any size."""
-        if self._link.uses_early_protocol:
-            data = to_legacy_frame(data)
-            if not data:  # the early version has no such message
-                return
         if self._is_paused or self._queue_bytes + len(data) > MAX_QUEUE:
             waiting = self._queue_bytes + self._buffered_bytes()
             if waiting and waiting + len(data) > MAX_QUEUE:
@@ -457,8 +432,6 @@ class OutboundConnection(asyncio.Protocol):
                 with contextlib.suppress(OSError):  # some systems refuse this after the other side has reset the connection
                     sock.setsockopt(socket.IPPROTO_TCP, option, MAX_UNSENT_IN_KERNEL)
         self._transport.write(self._link.hello)
-        if self._link.uses_early_protocol:
-            self.answer.set_result("")  # the early version does not reply to a hello
 
     def pause_writing(self) -> None:
         self._is_paused = True

@@ -73,7 +73,6 @@ class Transport:
             self._certificates,
             tls,
             self.dirty,
-            self._server.early_peers,
             self._server.peers,
             is_member,
             open_local_addresses(config.local_engine_dir),

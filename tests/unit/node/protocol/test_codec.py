@@ -187,14 +187,25 @@ def test_an_answer_is_read_once_it_is_complete(problem):
 
 
 def test_a_welcome_says_whose_journal_answers():
-    welcome = codec.encode_hello_answer(TAG, 3, journal=b"j" * 16, identity=b"identity")
+    welcome = codec.encode_hello_answer(TAG, 3, journal=b"j" * 16)
     assert codec.read_hello_answer(welcome, TAG) == (3, b"j" * 16, "", 1)
-    assert welcome.endswith(b"identity"), "nodes of 0.14.0 read it"
-    assert codec.read_hello_answer(codec._frame(TAG, 3, codec.WELCOME, b"\x04", 0), TAG) == (3, ANY_JOURNAL, "", 0), (
-        "an older one"
-    )
     with pytest.raises(PeerProtocolError, match="another cluster"):
         codec.read_hello_answer(welcome, b"somebody")
+
+
+def test_another_version_may_add_to_a_welcome():
+    welcome = codec._frame(TAG, 3, codec.WELCOME, b"\x04" + b"j" * 16 + b"\x01" + b"addition", 0)
+    assert codec.read_hello_answer(welcome, TAG) == (3, b"j" * 16, "", 1)
+
+
+def test_a_welcome_without_a_level_is_refused():
+    with pytest.raises(PeerProtocolError, match="an incomplete welcome"):
+        codec.read_hello_answer(codec._frame(TAG, 3, codec.WELCOME, b"\x04" + b"j" * 16, 0), TAG)
+
+
+def test_invariant_89_a_frame_of_a_version_that_is_too_old_says_which_node_to_update():
+    with pytest.raises(PeerProtocolError, match="too old for this node: update the other one"):
+        codec.read_header(codec._frame(TAG, 3, codec.HELLO, b"", 2), 0, TAG)
 
 
 def test_what_is_no_answer_to_a_hello_is_refused_at_once():

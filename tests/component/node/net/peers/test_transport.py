@@ -16,8 +16,6 @@ from node_runtime.protocol.codec import (
     encode_frame,
     encode_hello,
     encode_hello_answer,
-    encode_legacy_hello,
-    to_legacy_frame,
 )
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import Forward, PeerMessage, RoundMessage
@@ -225,44 +223,6 @@ async def test_a_node_that_was_added_on_another_engine_is_found_at_its_present_a
         one.transport.connect({1: stored})
         await eventually(lambda: one.transport.links()[1].dials > 2 or one.linked(1))
         assert one.linked(1)
-
-
-async def test_the_connections_to_an_older_version_are_closed_if_another_address_has_the_expected_journal():
-    addresses = free_addresses(3)
-    moved = addresses.pop(2)
-    successor = Peer(1, {0: addresses[0], 1: moved}, journal=b"s" * 16)
-    async with Peer(1, addresses) as former, successor, Peer(0, addresses) as one:
-        one.transport.connect({1: moved}, {1: b"s" * 16})
-        await eventually(one.linked)
-        await eventually(lambda: former.transport.links()[0].inbound == 0)
-
-
-async def test_invariant_89_a_node_of_the_first_release_is_spoken_to_in_its_own_version():
-    """It never answers, and hangs up on whoever speaks on a connection that it opened."""
-    one, _ = peers_of(2)
-    tag, loop = one.config.cluster_tag, asyncio.get_running_loop()
-    with socket.create_server(("127.0.0.1", one.config.peers[1].port)) as server, socket.socket() as own:
-        server.setblocking(False)
-        own.setblocking(False)
-        async with one:
-            unanswered = [(await loop.sock_accept(server))[0] for _ in range(2)]  # each has a hello of another version
-            await loop.sock_connect(own, (one.address.host, one.address.port))
-            own.send(encode_legacy_hello(tag, 1) + to_legacy_frame(encode_frame(tag, 1, vote(1))))
-            await eventually(lambda: one.messages == [(1, vote(1))])
-            for connection in unanswered:
-                connection.close()
-            first, bulk = [(await loop.sock_accept(server))[0] for _ in range(2)]
-            await eventually(one.linked)
-            one.say(1, vote(2))
-            frames = encode_legacy_hello(tag, 0) + to_legacy_frame(encode_frame(tag, 0, vote(2)))
-            heard = b""
-            while len(heard) < len(frames):
-                heard += await loop.sock_recv(first, 1000)
-            assert heard == frames
-            with pytest.raises(BlockingIOError):
-                own.recv(1)
-            first.close()
-            bulk.close()
 
 
 async def test_a_port_in_use_raises_an_os_error():
