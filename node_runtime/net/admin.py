@@ -56,7 +56,7 @@ class AdminServer:
         Raises: OSError when it cannot be bound or another process listens on it.
         """
         loop = asyncio.get_running_loop()
-        self._listener = Listener(lambda: _AdminConnection(self, loop), bind_sockets(self._data_dir))
+        self._listener = Listener(lambda: _AdminConnection(self, loop), [bind_socket(self._data_dir)])
 
     def close(self) -> None:
         """Stop listening and remove the socket."""
@@ -97,31 +97,8 @@ class AdminServer:
         self._connections.pop(connection, None)
 
 
-def bind_sockets(data_dir: str) -> list[socket.socket]:
-    """Bind the admin socket, and make it reachable as `data_dir`/admin.sock too, where programs for 0.1.0 expect it.
-
-    That path is a second socket if possible: unlike a link into /tmp, it also works from outside a container.
-
-    Raises: OSError when the first socket cannot be bound or another process listens on it.
-    """
-    first = _bind_first_socket(data_dir)
-    target = f"{socket_directory(data_dir)}/{SOCKET_NAME}"
-    if first.getsockname() != target:  # it is in `data_dir` already
-        return [first]
-    path = os.path.join(data_dir, SOCKET_NAME)
-    second = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-    try:
-        _bind(second, data_dir)
-    except OSError:  # a directory shared with a virtual machine does not support sockets
-        second.close()
-        with contextlib.suppress(OSError):  # it may not support links either; votesync itself needs neither
-            os.symlink(target, path)
-        return [first]
-    return [first, second]
-
-
-def _bind_first_socket(data_dir: str) -> socket.socket:
-    """Bind the main socket of the node in `data_dir`, replacing a stale one left by a killed process.
+def bind_socket(data_dir: str) -> socket.socket:
+    """Bind the admin socket of the node in `data_dir`, replacing a stale one left by a killed process.
 
     The socket is in `socket_directory`. It is in `data_dir` instead if /tmp is read-only or full, or if another user has
     created a directory of that name.
@@ -143,7 +120,7 @@ def _bind_first_socket(data_dir: str) -> socket.socket:
 
 
 def remove_socket(data_dir: str) -> None:
-    """Remove the admin sockets when the process exits."""
+    """Remove the admin socket from both of its possible places when the process exits."""
     socket_dir = socket_directory(data_dir)
     for directory in (socket_dir, data_dir):
         path = f"{directory}/{SOCKET_NAME}"

@@ -61,7 +61,7 @@ def socket_directory(data_dir: str) -> str:
 
 
 def connect(data_dir: str, timeout: float, root: str = "") -> socket.socket:
-    """Connect to a node's socket; see `send_request`. Older versions, and nodes that cannot use /tmp, have it in `data_dir`.
+    """Connect to a node's socket; see `send_request`. A node that cannot use /tmp has it in `data_dir`.
 
     Raises: OSError.
     """

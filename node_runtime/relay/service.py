@@ -25,7 +25,7 @@ from typing import Any
 from node_runtime.clock import Clock, steady_ticks
 from node_runtime.errors import NodeError
 from node_runtime.log_writer import LogWriter
-from node_runtime.net.admin import MAX_LINE, bind_sockets, remove_socket
+from node_runtime.net.admin import MAX_LINE, bind_socket, remove_socket
 from node_runtime.net.faults.rules import FaultController
 from node_runtime.net.faults.store import FAULTS_FILE, load_faults, save_faults
 from node_runtime.net.listener import Listener
@@ -80,7 +80,7 @@ async def _serve(config: LinksConfig, node_logs: Sequence[Path], *, probes: bool
     os.environ.setdefault("RES_OPTIONS", "timeout:1 attempts:1")
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(LOOKUP_THREADS))
     handler = AdminHandler(config, Relay(config.peers, config.links, traffic_log), (text_log or output).write, probes=probes)
-    server = Listener(lambda: ExchangeProtocol(StreamReader(MAX_LINE), handler.serve), bind_sockets(config.data_dir))
+    server = Listener(lambda: ExchangeProtocol(StreamReader(MAX_LINE), handler.serve), [bind_socket(config.data_dir)])
     printed_log = TrafficLog(write_records, printed.BURST_BYTES)
     if node_logs:
         lines = printed.PrintedLines(node_logs, printed_log, from_start=is_first_start)

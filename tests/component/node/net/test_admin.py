@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import errno
 import json
 import os
 import shutil
@@ -77,31 +76,11 @@ async def test_a_data_directory_may_have_a_very_long_path(tmp_path):
     assert not os.path.exists(admin_client.socket_directory(str(deep)))
 
 
-@pytest.mark.parametrize("refused", [(), ("sockets",), ("sockets", "links")], ids=["plain", "no sockets", "no links"])
-async def test_the_data_directory_leads_to_the_socket_where_its_file_system_allows(tmp_path, monkeypatch, refused):
-    """Directories that a virtual machine shares with its host refuse sockets, and some refuse links."""
-    bind = socket.socket.bind
-    in_data_dir = tmp_path / admin_client.SOCKET_NAME
-
-    def refuse(*_):
-        raise OSError(errno.EOPNOTSUPP, "Operation not supported")
-
-    if "sockets" in refused:
-        monkeypatch.setattr(
-            socket.socket, "bind", lambda sock, path: bind(sock, path) if path == socket_of(tmp_path) else refuse()
-        )
-    if "links" in refused:
-        monkeypatch.setattr(os, "symlink", refuse)
+async def test_the_data_directory_needs_no_support_for_sockets(tmp_path):
+    """Directories that a virtual machine shares with its host refuse them."""
     async with Bench(tmp_path) as bench:
         assert (await bench.ask(op="status"))["node"] == 0
-        if "links" not in refused:
-            assert stat.S_IMODE(in_data_dir.stat().st_mode) == 0o600
-            with admin_client.short_socket_path(str(tmp_path)) as path:
-                reader, writer = await asyncio.open_unix_connection(path)
-            writer.write(b'{"op":"health"}\n')
-            assert json.loads(await reader.readline())["healthy"] is True
-            writer.close()
-    assert not list(tmp_path.iterdir())
+        assert not list(tmp_path.iterdir())
 
 
 async def test_only_the_owner_may_open_the_socket(tmp_path):
@@ -208,7 +187,7 @@ async def test_invariant_54_exceptions_of_the_driver_reach_the_loops_handler(err
         assert caught[0] is error
 
 
-def test_ask_reports_why_no_node_responds_and_finds_the_socket_of_an_older_version(tmp_path):
+def test_ask_reports_why_no_node_responds_and_finds_a_socket_in_the_data_directory(tmp_path):
     with pytest.raises(FileNotFoundError):
         admin_client.send_request(str(tmp_path), {"op": "status"}, 1.0)
     with socket.socket(socket.AF_UNIX) as silent:
