@@ -40,13 +40,7 @@ _OPENMETRICS_ONLY = re.compile(r"^# (?:UNIT .*|EOF)\n", re.MULTILINE)
 
 
 def is_http(start: bytes) -> bool:
-    """Return whether a connection's first bytes are HTTP. No request of the other protocols starts with a capital letter.
-
-    For compatibility, a line that ends without a carriage return and names neither path gets a JSON Lines error instead.
-    """
-    line, has_newline, _ = start.partition(b"\n")
-    if has_newline and not line.endswith(b"\r") and not any(path in line for path in _PATHS):
-        return False
+    """Return whether a connection's first bytes are HTTP. No request of the other protocols starts with a capital letter."""
     return _METHOD.match(start) is not None
 
 

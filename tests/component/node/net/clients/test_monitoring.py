@@ -68,6 +68,7 @@ async def test_requests_are_answered_as_http_wants_it():
         ((b"GET http://node:5000/health HTTP/1.1\r\nHost: node\r\n\r\n",), 200),
         ((b"GET /health HTTP/1.1\r\n\r\nGET /health HTTP/1.1\r\n\r\n",), 200),
         ((b"GET /health\r\n",), 400),
+        pytest.param((b"GET / HTTP/1.1\n\n",), 404, id="another path without carriage returns"),
         pytest.param((b"GET http://" + b"a" * 16_000 + b"\r\n",), 400, id="a long target without a version"),
         ((b"GET /health HTTP/1.1\r\nX: " + b"x" * 20_000,), 431),
         ((b"GET /health HTTP/1.1\r\nHost",), 408),
