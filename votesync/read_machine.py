@@ -19,7 +19,7 @@ from node_runtime.client.credentials import Access, Credentials
 from node_runtime.client.places import ClusterLocation
 from node_runtime.client.session import UNIDENTIFIED_NODE, names_cluster
 from node_runtime.errors import Timeout
-from node_runtime.protocol.client_lines import hello_request, status_request
+from node_runtime.protocol.client_lines import hello_request
 from node_runtime.protocol.config import Address
 from votesync.entries import ReadDenied, ReadUnavailable
 from votesync.read_cursor import Cursor
@@ -243,8 +243,7 @@ class Read:
                 if awaits_id:
                     # A node with another identity refuses the read itself.
                     if "cluster_id" not in reply and not names_cluster(reply, access.cluster):
-                        yield from self._read_unidentified_node(address, access, patience)
-                        return
+                        raise NodeFailed(FailureCause.OTHER_CLUSTER, UNIDENTIFIED_NODE)
                     awaits_id = False
                     continue
                 if "end" in reply:
@@ -262,26 +261,6 @@ class Read:
             if lines:
                 patience = max(patience, min(NODE_TIMEOUT_S, self._time_limit()))
                 self._locate_pause = _MIN_LOCATE_PAUSE_S
-
-    def _read_unidentified_node(self, address: Address, access: Access, patience: float) -> Steps[None]:
-        """Read from a node if its `status` names the cluster. Up to 0.9.0, its answer to `hello` does not.
-
-        Raises: NodeFailed, LogReplaced.
-        """
-        credentials = access.credentials._replace(nodes_tell_id=False)
-        yield Disconnect()
-        _raise_if_failed((yield Connect(address, credentials, status_request(credentials.token), patience)))
-        line = b""
-        try:
-            while b"\n" not in line and len(line) <= MAX_REPLY and (received := _raise_if_failed((yield Receive(patience)))):
-                line += received
-            status = self._decode_reply(line)
-        except NodeFailed:  # a node of the user's need not have a status
-            status = {}
-        if not names_cluster(status, access.cluster):
-            raise NodeFailed(FailureCause.OTHER_CLUSTER, UNIDENTIFIED_NODE)
-        yield Disconnect()
-        yield from self._read_node(address, access._replace(credentials=credentials), patience)
 
     def _decode_reply(self, line: bytes) -> dict[str, Any]:
         """Return a successful reply.

@@ -43,8 +43,6 @@ class Link:
         self.address = address
         self.deadline = deadline  # the link is dropped if the node has not answered by then
         self.hello_reply: HelloReply | None = None
-        self.awaits_status = False  # the first reply is the node's status
-        self.has_named_cluster = False
         self.needs_demo_hello = False
         self.is_ready = False  # it carries the session's messages
         self.waiting_since = math.inf  # for an acknowledgement; or, before it is ready, for a link to the leader

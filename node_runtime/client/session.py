@@ -25,7 +25,7 @@ from typing import Any, NamedTuple, Protocol
 from node_runtime.client.failover import Failover, HelloReply, Link
 from node_runtime.client.obstacles import WRONG_AUTHORITY, Obstacle, Obstacles
 from node_runtime.errors import ClientProtocolError, NodeError
-from node_runtime.protocol.client_lines import append_requests, hello_request, status_request
+from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import MAX_SESSION, NodeId
 
@@ -151,7 +151,6 @@ class Session:
         self._displaced: list[Message] = []  # another writer got their numbers; they are sent again after the renaming
         self._token: str | None = None
         self._obstacles = Obstacles()
-        self._unidentified: set[Address] = set()  # their `hello` named no cluster; up to 0.9.0, only `status` does
 
     @property
     def is_ready(self) -> bool:
@@ -271,9 +270,7 @@ class Session:
         claims_name = self._writer is not None and not self._is_name_shared
         writer = str(self._writer) if claims_name else None
         options = {"match_time": self._match_time or None, "offsets": self._needs_offsets or None}
-        hello = hello_request(self.name, self.cluster, self._token, cluster_id=self.cluster_id, writer=writer, **options)
-        link.awaits_status = self.nodes_tell_id and link.address in self._unidentified
-        return status_request(self._token) + hello if link.awaits_status else hello
+        return hello_request(self.name, self.cluster, self._token, cluster_id=self.cluster_id, writer=writer, **options)
 
     def drop(self, link: Link, now: float) -> None:
         """Drop a link because its connection has failed or its node cannot serve the session."""
@@ -313,10 +310,7 @@ class Session:
         seq = reply.get("seq")
         if is_ok is True and link.is_ready and type(seq) is int and reply.get("session") == self.name:
             return self._acknowledge(link, seq, reply, now)
-        if link.awaits_status:
-            link.awaits_status = False
-            link.has_named_cluster = names_cluster(reply, self.cluster)
-        elif is_ok is True and link.hello_reply is None and type(reply.get("last_seq")) is int:
+        if is_ok is True and link.hello_reply is None and type(reply.get("last_seq")) is int:
             self._receive_hello(link, reply, now)
         elif is_ok is True and link.is_ready and "leader" in reply:
             self.failover.note_leader(self._read_leader(reply), now)
@@ -333,7 +327,7 @@ class Session:
         return []
 
     def _receive_hello(self, link: Link, reply: dict[str, Any], now: float) -> None:
-        """Process the answer to `hello`. Nodes before 0.4.0 send only `last_seq`."""
+        """Process the answer to `hello`. A node of the user's may send only `last_seq`."""
         cluster_id = reply.get("cluster_id")
         if type(cluster_id) is str:
             self.cluster_id = self.cluster_id or cluster_id
@@ -343,8 +337,7 @@ class Session:
             self.nodes_tell_id = True
             if type(reply.get("cluster")) is str:
                 self.cluster = self.cluster or reply["cluster"]
-        elif self.nodes_tell_id and not self.has_tls and not (link.has_named_cluster or names_cluster(reply, self.cluster)):
-            self._unidentified.add(link.address)
+        elif self.nodes_tell_id and not self.has_tls and not names_cluster(reply, self.cluster):
             self._note_rejection(link, "wrong_cluster", f"{link.address}: {UNIDENTIFIED_NODE}")
             self.drop(link, now)
             return

@@ -7,7 +7,6 @@ import os
 import pickle
 import shutil
 import socket
-import sys
 import threading
 from functools import partial
 
@@ -17,7 +16,6 @@ import votesync
 from node_runtime.client import async_driver, sockets
 from node_runtime.client.history import History
 from node_runtime.client.places import resolve_target
-from tests.released.versions import code_of
 from tests.support.cli import ROOT
 from tests.support.cli import votesync as votesync_in
 from tests.support.gateway_node import FakeNode
@@ -105,26 +103,6 @@ async def test_a_log_continues_when_compose_has_recreated_its_node_without_the_i
             assert [entry.text async for entry in log.read()] == ["after"]
 
 
-async def test_a_log_uses_a_node_of_0_9_0_that_compose_has_recreated_without_the_identity(tmp_path):
-    port = free_port()
-    peer_port = free_port()
-    variables = {"ID": "0", "CLUSTER": "lab", "BIND": "127.0.0.1", "PORT": str(port), "CLUSTER_PORT": str(peer_port)}
-    variables |= {"PEERS": f"0=127.0.0.1:{peer_port}", "SHARED_DIR": str(tmp_path), "DATA_DIR": str(tmp_path / "data")}
-    access = {"cluster": "lab", "cluster_id": "first", "nodes_tell_id": True, "authority": None}
-    (tmp_path / "team.votesync").write_text(json.dumps(access | {"nodes": {"0": f"127.0.0.1:{port}"}}))
-    code = code_of("adc70a9")
-    node = await asyncio.create_subprocess_exec(
-        sys.executable, "-m", "node_runtime", "node", cwd=code, env=os.environ | variables
-    )
-    try:
-        async with votesync.open_async(tmp_path / "team.votesync", timeout=LIMIT) as log:
-            await log.append("ours")
-            assert [entry.text async for entry in log.read()] == ["ours"]
-    finally:
-        node.kill()
-        await node.wait()
-
-
 async def answer_as_a_users_node(requests, reader, writer):
     with contextlib.closing(writer), contextlib.suppress(ConnectionError):
         async for line in reader:
@@ -149,7 +127,7 @@ async def test_a_new_log_neither_writes_nor_reads_at_a_node_that_does_not_tell_t
             append = asyncio.create_task(log.append("not there"))
             await eventually(lambda: len(requests) > 3 or append.done())
             append.cancel()
-            assert {request["op"] for request in requests} == {"hello", "status"}
+            assert {request["op"] for request in requests} == {"hello"}
             if place == "team.votesync":
                 with pytest.raises(votesync.ReadDenied, match="does not tell the cluster's identity"):
                     await anext(log.read())
