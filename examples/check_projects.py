@@ -37,8 +37,8 @@ from votesync_cli.lab.classroom.grading import NOT_GRADED, grade_class, print_li
 from votesync_cli.programs import end_process, find_compose
 from votesync_cli.result import plural
 from votesync_cli.verify.answers import FAILURES, TITLES, Answer, Question, Reply
-from votesync_cli.verify.conclusion import Word
-from votesync_cli.verify.outcome import Conclusion, Outcome, decide_outcome, describe_other_format
+from votesync_cli.verify.conclusion import Conclusion, Outcome, Word
+from votesync_cli.verify.outcome import decide_outcome, describe_other_format
 from votesync_cli.verify.run_facts import RunFacts
 
 COLUMNS = ("student", "outcome", "messages", "under_pauses", "notes", *(question.value for question in Question))

@@ -10,8 +10,6 @@ import sys
 from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 
-from node_runtime.errors import RECOVER_HINT as RECOVER_HINT  # 0.3.0 offered it in this module
-
 OPEN_FILES_HINT = "Allow more open files: ulimit -n 8192"
 _AIRPLAY_PORTS = (5000, 7000)
 

@@ -146,8 +146,6 @@ class History:
         if self._must_flush:
             self.flush()
 
-    barrier = flush_before_send  # its name in 0.2.0
-
     def ok(self, seq: int, index: int | None, offset: int | None, mono: int) -> None:
         """Record an acknowledgement.
 

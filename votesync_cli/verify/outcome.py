@@ -14,8 +14,6 @@ from votesync_cli.verify.conclusion import PASSES, Conclusion, NodeRow, Outcome,
 from votesync_cli.verify.questions import Finding, Severity, has_stopped_after_error, list_findings, may_hang, may_lack_messages
 from votesync_cli.verify.run_facts import RunFacts
 
-__all__ = ["PASSES", "Conclusion", "Outcome", "decide_outcome"]  # teachers' copies of the script for a class import from here
-
 _REPEATED_CLIENTS = (
     "the clients had finished, so chaos started them again, which your nodes need not support."
     " Let them still be sending when it begins, for example 200 messages that are 0.2 s apart"

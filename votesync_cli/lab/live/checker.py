@@ -17,7 +17,7 @@ from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.lab.live.hub import EventHub
 from votesync_cli.lab.live.runner import CommandCancelled
 from votesync_cli.lab.live.watch import ClusterWatcher
-from votesync_cli.verify.outcome import Outcome
+from votesync_cli.verify.conclusion import Outcome
 from votesync_cli.views.timeline.page import describe_verdict
 
 PAUSE_FACTOR = 15  # the pause after a check, as a multiple of its processor time

@@ -1,10 +1,8 @@
-"""The library changes nothing that its program has installed, is heard by its user, and keeps its names."""
+"""The library changes nothing that its program has installed, and is heard by its user."""
 
-import logging.config
 import pickle
 import subprocess
 import sys
-from datetime import UTC, datetime
 
 import pytest
 
@@ -192,12 +190,3 @@ def test_all_exported_errors_have_one_base_class_and_can_be_pickled():
         copy = pickle.loads(pickle.dumps(error(*arguments.get(error, ("why",)))))  # noqa: S301 - made in this line
         assert isinstance(copy, votesync.ClientError)
         assert (type(copy), str(copy)) == (error, "why")
-
-
-def test_what_earlier_releases_pickled_or_configured_is_found():
-    entry = votesync.Entry("a", "s", datetime(2026, 1, 1, tzinfo=UTC), 0, 7)
-    for value, module in (entry, b"entries"), (votesync.NotWritten("no"), b"log"), (votesync.Log("a:1"), b"log"):
-        stored = pickle.dumps(value, protocol=2).replace(b"cvotesync." + module, b"cnode_runtime.client." + module)
-        assert b"node_runtime.client" in stored
-        assert repr(pickle.loads(stored)) == repr(value)  # noqa: S301 - made in this test
-    assert logging.config.BaseConfigurator({}).resolve("node_runtime.client.log_handler.LogHandler") is votesync.LogHandler

@@ -14,7 +14,6 @@ import pytest
 
 import votesync
 from node_runtime.client import async_driver, sockets
-from node_runtime.client.history import History
 from node_runtime.client.places import resolve_target
 from tests.support.cli import ROOT
 from tests.support.cli import votesync as votesync_in
@@ -202,11 +201,3 @@ async def test_a_lookup_may_take_longer_than_an_attempt_to_connect(monkeypatch, 
 def test_a_location_may_have_spaces_between_addresses_and_a_tilde():
     assert resolve_target(" a:1, b:2,\n") == "a:1,b:2"
     assert resolve_target("~/lab") == os.path.join(os.path.expanduser("~"), "lab")
-
-
-def test_barrier_writes_what_is_about_to_be_sent(tmp_path):
-    history = History(tmp_path / "s.jsonl", "s")
-    history.invoke(1, 1, "a", 0, 1)
-    history.barrier()
-    assert '"invoke"' in (tmp_path / "s.jsonl").read_text()
-    history.close()
