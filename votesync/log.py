@@ -21,9 +21,7 @@ from typing import Any
 from node_runtime.client import background
 from node_runtime.client.async_driver import AsyncDriver, run_query_async, sleep, time_limit
 from node_runtime.client.calls import Append, AwaitCalls, Call, Cancel, Closed, Flush
-from node_runtime.client.client import Client
 from node_runtime.client.credentials import AccessError
-from node_runtime.client.failover import Link
 from node_runtime.client.places import NoClusterError, Where
 from node_runtime.client.queries import WrittenQuery
 from node_runtime.client.real_time import monotonic
@@ -36,7 +34,6 @@ from votesync.blocking import BlockingDriver, PerProcess
 from votesync.drain import INTERRUPTED, Drain, Posts
 from votesync.entries import Entry, to_datetime
 from votesync.exit_hooks import exit_hooks
-from votesync.log_client import LogClient
 from votesync.posts import PostFuture, PostTask, PostTasks
 from votesync.read_async import AsyncReader
 from votesync.read_blocking import read_entries
@@ -142,7 +139,6 @@ class _AsyncWriter(AsyncDriver):
         self.tasks = PostTasks()
         self.session_name = ""  # outlives the event loop
         self._drain = Drain(self.writer, settings.locator)
-        self._client: LogClient | None = None
         self._callers = 0
         self._thread = threading.current_thread()
         exit_hooks.add(self, order=0)
@@ -158,24 +154,6 @@ class _AsyncWriter(AsyncDriver):
         if self._lifetime is None:
             self._start()
         self._pump_soon()
-
-    def open_client(self) -> LogClient:
-        """Return the client for the current session, and begin a session if there is none."""
-        if not self.writer.session.name or self.writer.session.error is not None:
-            self.writer.start_session()
-        if self._lifetime is None:
-            self._start()
-        self.pump()
-        if self._client is None or self._client.is_broken:
-            self._client = LogClient(self.writer, self._pump_soon)
-        return self._client
-
-    def heard(self, link: Link, reply: dict[str, Any]) -> None:
-        """Process one reply of a node."""
-        if self._client is None or self._client.is_broken:
-            super().heard(link, reply)
-        else:
-            self._client.heard(link, reply)
 
     async def run(self, call: Call) -> None:
         """Make a call, and return when it is done."""
@@ -247,9 +225,6 @@ class _AsyncWriter(AsyncDriver):
 
     def _stop(self) -> None:
         self.writer.abort(Closed("the log was closed"))
-        if self._client is not None and not self.loop.is_closed():
-            self._client.follow_session()
-        self._client = None  # it refers to this driver
         super()._stop()
 
     def _advance(self, now: float) -> None:
@@ -258,8 +233,6 @@ class _AsyncWriter(AsyncDriver):
         self._session = writer.session
         self._credentials = writer.credentials
         self.session_name = writer.session.name
-        if self._client is not None:
-            self._client.follow_session()
         while writer.log_records:
             log_record(*writer.log_records.popleft())
 
@@ -434,21 +407,6 @@ class AsyncLog:
             TypeError, ValueError: `after` is neither an offset nor an entry that has an offset.
         """
         return AsyncReader(self.locator, self._followers, after=after, follow=follow, timeout=self.timeout)
-
-    async def writer(self) -> Client:
-        """Give access to the log's session, for programs that choose the times of their messages or need their numbers.
-
-        Returns:
-            A client that sends in the log's current session, until that ends.
-
-        Raises:
-            NoClusterError, AccessError: The cluster cannot be found, as in `open`.
-        """
-        if self.locator.cached_location is None:
-            await asyncio.to_thread(self.locator.location)
-        client = self._driver().open_client()
-        await client.start()
-        return client
 
     async def flush(self, *, timeout: float | None = None) -> None:
         """Wait until each `post` has its result, and every message that was sent is in the file.

@@ -1,7 +1,4 @@
-"""`Client`: one session for asyncio, with explicit nodes, numbers and history. It appends messages exactly once.
-
-    async with Client([Address("127.0.0.1", 5000)], "c1", last_seq=0) as client:
-        ack = await client.append("hello")
+"""The session of a demo client, which chooses its numbers itself so that it can continue a batch. Programs use `votesync.open`.
 
 A message without an acknowledgement may still be written, so its outcome is unknown, never "failed" (invariant 37).
 """
@@ -18,7 +15,7 @@ from typing import Any, NamedTuple
 
 from node_runtime.client.async_driver import AsyncDriver, ask_last_seq, time_limit
 from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials, direct_session
-from node_runtime.client.failover import HelloReply, Link
+from node_runtime.client.failover import Link
 from node_runtime.client.history import History
 from node_runtime.client.real_time import monotonic
 from node_runtime.client.session import Message, NodeConnected, NodeDisconnected, Session
@@ -120,12 +117,6 @@ class Client(AsyncDriver):
         self._waiters: deque[asyncio.Future[None]] = deque()
         self._drained: list[asyncio.Future[None]] = []
 
-    @classmethod
-    def with_access(cls, access: Access, session: str, **options: Any) -> Client:
-        """Return a client for `access`, which is a result of `read_access`. `session` and `options` go to the constructor."""
-        nodes, addresses = zip(*access.nodes, strict=True)
-        return cls(addresses, session, nodes=nodes, cluster=access.cluster, credentials=access.credentials, **options)
-
     async def __aenter__(self) -> Client:
         await self.start()
         return self
@@ -134,23 +125,9 @@ class Client(AsyncDriver):
         await self.close()
 
     @property
-    def window(self) -> int:
-        """How many messages may be unacknowledged at a time."""
-        return self._session.window
-
-    @window.setter
-    def window(self, window: int) -> None:
-        self._session.window = window
-
-    @property
     def acked(self) -> int:
         """How many messages of this client are acknowledged."""
         return self._session.acked
-
-    @property
-    def turned_away(self) -> tuple[str, str] | None:
-        """The error code and message of the last node that rejected the client, or None once a node accepts it."""
-        return self._session.last_rejection
 
     @property
     def last_seq(self) -> int:
@@ -181,21 +158,14 @@ class Client(AsyncDriver):
     async def close(self) -> int:
         """Close the client, and return how many messages have an unknown outcome. Their waiters get OutcomeUnknownError."""
         try:
-            return self._end_session()
+            reason = "the client was closed before the acknowledgement; the message may still be written"
+            self._give_up(OutcomeUnknownError(reason))
+            unknown = self._session.record_unknown(monotonic())
+            if self._history is not None:
+                self._history.flush()
+            return unknown
         finally:
             await self._stop_and_wait()
-
-    def stop(self) -> int:
-        """Close the client without waiting until its tasks have ended. Return how many messages have an unknown outcome."""
-        self._stop()
-        return self._end_session()
-
-    def _end_session(self) -> int:
-        self._give_up(OutcomeUnknownError("the client was closed before the acknowledgement; the message may still be written"))
-        unknown = self._session.record_unknown(monotonic())
-        if self._history is not None:
-            self._history.flush()
-        return unknown
 
     async def append(self, text: str, stamp: int | None = None, timeout: float | None = None) -> Ack:
         """Send one message, and wait until it is in the file.
@@ -257,22 +227,6 @@ class Client(AsyncDriver):
         self._pump_soon()
         return self.last_seq
 
-    def withdraw(self, future: asyncio.Future[Ack]) -> bool:
-        """Withdraw the message that was posted with `future`, and renumber later ones. Return False if a node may have it."""
-        messages = [message for message, known in self._futures.items() if known is future]
-        if not self._session.withdraw(messages):
-            return False
-        del self._futures[messages[0]]
-        self._wake_waiters()
-        return True
-
-    def seq_of(self, future: asyncio.Future[Ack]) -> int | None:
-        """Return the number of the message that was posted with `future`; None once it is answered or withdrawn."""
-        for seq, message in enumerate(self._session.pending, self._session.acked_seq + 1):
-            if self._futures.get(message) is future and not message.is_refused:
-                return seq
-        return None
-
     async def drain(self) -> None:
         """Wait until every message is acknowledged.
 
@@ -292,13 +246,8 @@ class Client(AsyncDriver):
 
     # --- the driver ---
 
-    def linked(self, link: Link, last_seq: int = 0) -> None:
-        """Resend all unacknowledged messages on `link`, a connection whose node has answered `hello` with `last_seq`."""
-        self._session.start_sending(link, HelloReply(last_seq))
-        self._pump_soon()
-
     def heard(self, link: Link, reply: dict[str, Any]) -> None:
-        """Process one `reply` that a node has sent on the connection `link`. The client calls this method itself."""
+        """Process one `reply` that a node has sent on the connection `link`."""
         session_state = self._session
         for message in session_state.receive(link, reply, monotonic()):
             ack = Ack(message.seq, message.round, message.offset, link.node)
@@ -378,7 +327,7 @@ class Client(AsyncDriver):
 
     def _wake_waiters(self) -> None:
         """Wake as many waiters as there is room for, and reserve their slots until they run."""
-        while self._waiters and len(self._session.pending) + self._reserved < self.window:
+        while self._waiters and len(self._session.pending) + self._reserved < self._session.window:
             future = self._waiters.popleft()
             if not future.done():
                 future.set_result(None)

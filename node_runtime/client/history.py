@@ -60,7 +60,7 @@ def shared_dir(env: Mapping[str, str]) -> str | None:
 class History:
     """Appends to one history file. A message is recorded in the file before it is sent.
 
-    A `Client` that is given a history records its messages there. docs/reference/file-formats.md describes the lines.
+    docs/reference/file-formats.md describes the lines.
 
     Args:
         path: The file. It is created, with its directory, if it does not exist.

@@ -98,7 +98,6 @@ class Writer:
         self._deadlines: list[tuple[float, int, Call]] = []  # a heap
         self._history: _BestEffortHistory | None = None
         self.name_lock = NameLock()
-        self.starting_clients = 0  # how many callers wait for a node without having a message
         self._acked_before_history = 0
         self._has_linked = False  # a node has accepted the current session
         self._flushed_acks = 0
@@ -408,7 +407,7 @@ class Writer:
             self._end_search(self.search_error, now)
 
     def _needs_node(self) -> bool:
-        return bool(self.session.pending or self.starting_clients) or any(call.messages for call in self._waiting)
+        return bool(self.session.pending) or any(call.messages for call in self._waiting)
 
     def _warn_of_waiting_records(self) -> None:
         """Say why log records wait, unless the latest warning has given the same reason."""

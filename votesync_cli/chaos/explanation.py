@@ -13,8 +13,8 @@ from votesync_cli.evidence.reading.missing_file import describe_other_files
 from votesync_cli.result import FileContent, PagePart, Quote
 from votesync_cli.sections.reader import find_overlaps
 from votesync_cli.verify.check import Evidence
-from votesync_cli.verify.findings import printable_text
 from votesync_cli.verify.conclusion import PASSES, Outcome
+from votesync_cli.verify.findings import printable_text
 from votesync_cli.verify.run_facts import ChaosFacts, FileFacts
 from votesync_cli.verify.verdict import Report
 from votesync_cli.verify.wording import capitalize

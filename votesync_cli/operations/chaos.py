@@ -27,8 +27,8 @@ from votesync_cli.progress import (
     print_progress,
     show_status_line,
 )
-from votesync_cli.verify.next_step import show_next_step
 from votesync_cli.verify.conclusion import Outcome
+from votesync_cli.verify.next_step import show_next_step
 from votesync_cli.verify.run_facts import ChaosFacts, Ending, FileFacts, RunState, is_open_round
 from votesync_cli.verify.verdict import Status, Verdict, show_conclusion
 

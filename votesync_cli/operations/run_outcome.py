@@ -30,8 +30,8 @@ from votesync_cli.evidence.reading.stall import describe_run, is_running_client
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.notes import FILE_HAS_STOPPED, Note
 from votesync_cli.verify.check import Evidence
-from votesync_cli.verify.next_step import NextStep
 from votesync_cli.verify.conclusion import PASSES
+from votesync_cli.verify.next_step import NextStep
 from votesync_cli.verify.outcome import decide_outcome
 from votesync_cli.verify.run_facts import RunFacts, RunState, summarize_file
 from votesync_cli.verify.unanswered import find_unanswered

@@ -38,10 +38,10 @@ from votesync_cli.operations.run_outcome import add_outcome, describe_caveat, ex
 from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
 from votesync_cli.result import shorten_path
 from votesync_cli.verify.check import Evidence
+from votesync_cli.verify.conclusion import Outcome
 from votesync_cli.verify.edited_source import explain_failure
 from votesync_cli.verify.next_step import NextStep
 from votesync_cli.verify.normalize import normalized_file
-from votesync_cli.verify.conclusion import Outcome
 from votesync_cli.verify.verdict import Report, add_notes
 
 # It is called with the size of a file. It yields a function that is told how many bytes are checked, or None to show nothing.

@@ -310,21 +310,3 @@ async def test_two_clients_that_ask_for_the_same_number_do_not_both_get_an_ack_f
         with pytest.raises(ClientProtocolError, match="has another message"):
             await second.append("same", stamp=2)
         assert texts(node) == ["same"]
-
-
-async def test_a_message_can_be_withdrawn_until_it_is_sent_and_stop_counts_the_unanswered_ones():
-    first, second, third = (asyncio.get_running_loop().create_future() for _ in range(3))
-    async with FakeNode() as node, Client([node.address], "s", last_seq=0, window=4) as client:
-        await client.post("withdrawn", future=first)
-        await client.post("kept", future=second)
-        assert (client.seq_of(first), client.seq_of(second)) == (1, 2)
-        assert client.withdraw(first)
-        assert (client.seq_of(first), client.seq_of(second)) == (None, 1)
-        await second
-        node.is_deciding = False
-        await client.post("unanswered", future=third)
-        await eventually(lambda: node.queue)
-        assert not client.withdraw(third)
-        assert client.stop() == 1
-        assert isinstance(third.exception(), OutcomeUnknownError)
-        assert texts(node) == ["kept"]

@@ -125,29 +125,6 @@ def test_asyncio_has_the_same_words(cluster):
     assert asyncio.run(program()) == [f"a{number}" for number in range(20)]
 
 
-def test_the_writer_of_an_async_log_shares_its_session_and_its_numbers(cluster):
-    async def program():
-        async with votesync.open_async(cluster.directory, session="shared") as log:
-            await log.append("earlier")
-        async with votesync.open_async(cluster.directory, session="shared") as log:
-            writer = await log.writer()
-            assert (writer.session, writer.last_seq, await log.writer()) == ("shared", 1, writer)
-            assert await writer.post("posted") == 2
-            assert (await log.append("through the log")).seq == 3
-            assert (await writer.append("appended")).seq == 4
-            await writer.drain()
-            assert (writer.acked, writer.pending, await writer.close()) == (3, 0, 0)
-            writer = await log.writer()
-            assert (await writer.append("after closing")).seq == 5
-            unanswered = asyncio.get_running_loop().create_future()
-            await writer.post("never sent", future=unanswered)
-            await log.close()
-            assert "may still be written" in str(unanswered.exception())
-            return [entry.text async for entry in log.read() if entry.session == "shared"]
-
-    assert asyncio.run(program())[:5] == ["earlier", "posted", "through the log", "appended", "after closing"]
-
-
 @pytest.mark.parametrize("text", ["a\nb", "x" * 20_000, "\0"])
 def test_what_can_never_be_written_is_refused_and_the_log_goes_on(log, text):
     with pytest.raises(votesync.NotWritten, match="message"):

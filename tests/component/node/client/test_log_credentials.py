@@ -148,10 +148,10 @@ async def test_send_waits_for_a_new_token_only_if_the_old_one_has_worked(access,
             assert texts(node) == ["b"]
 
 
-async def test_the_writer_of_a_log_finds_a_cluster_that_has_moved(authority, access):
+async def test_a_log_finds_a_cluster_that_has_moved(authority, access):
     async with guarded(authority) as node:
         write_access(access, node, authority, nodes={0: f"127.0.0.1:{free_port()}"})
         async with votesync.open_async(access, session="job") as log:
             write_access(access, node, authority)
-            await (await log.writer()).append("found")
+            await log.append("found")
         assert texts(node) == ["found"]

@@ -94,9 +94,6 @@ async def use_async_log(where, timeout, allow_failure):
         async with contextlib.aclosing(log.read(follow=True)) as entries, asyncio.timeout(timeout):
             await anext(entries)
 
-    async def use_client():
-        await (await log.writer()).append(TEXT, timeout=timeout)
-
     async with votesync.AsyncLog(where, timeout=timeout) as log:
         for call in (
             lambda: log.append_all([TEXT, TEXT]),
@@ -106,7 +103,6 @@ async def use_async_log(where, timeout, allow_failure):
             read_all,
             follow,
             lambda: anext(log.read()),
-            use_client,
         ):
             with allow_failure:
                 await call()
