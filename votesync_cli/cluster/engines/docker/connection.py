@@ -5,8 +5,7 @@ from __future__ import annotations
 import math
 import os
 import re
-from collections.abc import Callable, Mapping
-from functools import partial
+from collections.abc import Mapping
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -14,13 +13,13 @@ from docker.api.client import APIClient
 from docker.auth import load_config
 from docker.errors import DockerException
 from docker.tls import TLSConfig
-from docker.utils import kwargs_from_env, parse_host
+from docker.utils import parse_host
 from docker.utils.config import find_config_file
 from requests.utils import get_environ_proxies
 
 from node_runtime import platform
 from node_runtime.protocol.config import is_loopback
-from votesync_cli.cluster.engines.docker.contexts import DEFAULT_TLS_ADDRESS, Endpoint, find_endpoint, read_tls_variables
+from votesync_cli.cluster.engines.docker.contexts import Endpoint, find_endpoint, read_tls_variables
 from votesync_cli.cluster.engines.docker.images.registry_auth import tolerate_failing_helpers
 from votesync_cli.cluster.engines.docker.logged_client import LoggedClient
 from votesync_cli.cluster.engines.docker.podman import advise_on_podman
@@ -32,8 +31,6 @@ _INFO_TIMEOUT = 20.0  # seconds for `docker info` after a successful ping: Podma
 _PING_API_VERSION = "1.41"  # any version works for a ping
 _LOCAL_HOSTS = {None, "localhost", "127.0.0.1", "::1"}
 _DEFAULT_PORT = 2375  # of a tcp:// address, also with TLS
-# Without one of these variables, the SDK connects as the docker command does.
-_SDK_VARIABLE = re.compile(r"DOCKER_(TLS|TLS_VERIFY|CERT_PATH)|(HTTPS?|ALL)_PROXY|(REQUESTS|CURL)_CA_BUNDLE", re.IGNORECASE)
 _SSH_LOGIN_TIMEOUT = 60  # seconds; ssh may ask for a passphrase
 _REQUEST_TIMEOUT = 120  # seconds for each later request: a busy machine starts containers slowly
 # The SDK has a pool for each URL, and closes the oldest even if a thread is about to use it. `down` stops 64 nodes at once.
@@ -58,8 +55,8 @@ def open_api(timeout: float) -> tuple[APIClient, Mapping[str, Any]]:
         with translate_sdk_errors("answer"):
             parse_host(endpoint.address, is_win32=not platform.IS_POSIX)
     try:
-        api = _connect(endpoint, timeout)
         with translate_sdk_errors("answer", address=endpoint.address or _DEFAULT_ADDRESS):
+            api = _connect(endpoint, timeout)
             info = api.info()
     except EnvironmentFault as error:
         if os.environ.get("DOCKER_HOST"):
@@ -75,46 +72,14 @@ def open_api(timeout: float) -> tuple[APIClient, Mapping[str, Any]]:
 
 
 def _connect(endpoint: Endpoint, timeout: float) -> APIClient:
-    """Connect as the docker command does, or else as the SDK reads the variables, which earlier releases relied on.
-
-    Raises: the EnvironmentFault of the first attempt.
-    """
-    faults = []
-    for attempt in _plan_attempts(endpoint, timeout):
-        try:
-            with translate_sdk_errors("answer", address=endpoint.address or _DEFAULT_ADDRESS):
-                return attempt()
-        except EnvironmentFault as fault:
-            faults.append(fault)
-    raise faults[0]
-
-
-def _plan_attempts(endpoint: Endpoint, timeout: float) -> list[Callable[[], APIClient]]:
+    """Connect as the docker command does."""
     address = endpoint.address
     if address.startswith("ssh://"):
-        return [partial(connect_over_ssh, address, version=_PING_API_VERSION, timeout=_SSH_LOGIN_TIMEOUT)]
-    attempts: list[Callable[[], APIClient]] = []
+        return connect_over_ssh(address, version=_PING_API_VERSION, timeout=_SSH_LOGIN_TIMEOUT)
     if str(parse_host(address, is_win32=not platform.IS_POSIX)).startswith(("http://", "https://")):
-        attempts.append(partial(_connect_like_docker, endpoint, timeout))
-        if endpoint.tls is not None or any(map(_SDK_VARIABLE.fullmatch, os.environ)):
-            attempts.append(partial(_connect_like_sdk, endpoint, timeout))
-        return attempts
-    attempts.append(partial(_open_client, LoggedClient, address, None, timeout))  # a socket or a pipe has no TLS
-    if not address and not endpoint.is_named and os.environ.get("DOCKER_TLS"):  # second: clusters may exist behind the socket
-        attempts.append(partial(_connect_like_docker, Endpoint(DEFAULT_TLS_ADDRESS), timeout))
-    return attempts
-
-
-def _connect_like_docker(endpoint: Endpoint, timeout: float) -> APIClient:
-    tls = endpoint.tls if endpoint.is_named else read_tls_variables()
-    return _open_client(_TcpClient, endpoint.address, tls, timeout)
-
-
-def _connect_like_sdk(endpoint: Endpoint, timeout: float) -> APIClient:
-    """Connect over TCP. To the SDK, DOCKER_CERT_PATH alone asks for TLS, also in a context, and DOCKER_TLS means nothing."""
-    has_certificates = endpoint.tls is not None and (endpoint.tls.cert or endpoint.tls.ca_cert)
-    tls = endpoint.tls if has_certificates else kwargs_from_env().get("tls")
-    return _open_client(LoggedClient, endpoint.address, tls, timeout)
+        tls = endpoint.tls if endpoint.is_named else read_tls_variables()
+        return _open_client(_TcpClient, address, tls, timeout)
+    return _open_client(LoggedClient, address, None, timeout)  # a socket or a pipe has no TLS
 
 
 def _open_client(client: type[LoggedClient], address: str, tls: TLSConfig | None, timeout: float) -> APIClient:

@@ -17,7 +17,7 @@ from docker.tls import TLSConfig
 from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 
-DEFAULT_TLS_ADDRESS = "tcp://localhost:2376"  # where the docker command looks if a variable asks for TLS
+_DEFAULT_TLS_ADDRESS = "tcp://localhost:2376"  # where the docker command looks if a variable asks for TLS
 
 
 class Endpoint(NamedTuple):
@@ -38,7 +38,7 @@ def find_endpoint() -> Endpoint:
     directory = _find_config_directory()
     name = find_context_name()
     if name == "default":
-        return Endpoint(DEFAULT_TLS_ADDRESS if os.environ.get("DOCKER_TLS_VERIFY") else "")
+        return Endpoint(_DEFAULT_TLS_ADDRESS if _is_tls_requested() else "")
     hint = "Run `docker context use default`"
     if os.environ.get("DOCKER_CONTEXT"):
         hint = "Set DOCKER_CONTEXT to one of `docker context ls`, or unset it"
@@ -64,15 +64,19 @@ def read_tls_variables() -> TLSConfig | None:
 
     Raises: TLSParameterError if the certificate of the authority is missing.
     """
-    verify = bool(os.environ.get("DOCKER_TLS_VERIFY"))
-    if not verify and not os.environ.get("DOCKER_TLS"):
+    if not _is_tls_requested():
         return None
+    verify = bool(os.environ.get("DOCKER_TLS_VERIFY"))
     directory = Path(os.environ.get("DOCKER_CERT_PATH") or _find_config_directory())
     authority = directory / "ca.pem"
     if verify and not os.path.isfile(authority):
         raise TLSParameterError(f"DOCKER_TLS_VERIFY is set, but there is no {authority}")
     client_cert = (str(directory / "cert.pem"), str(directory / "key.pem"))
     return TLSConfig(client_cert if all(map(os.path.isfile, client_cert)) else None, str(authority), verify=verify)
+
+
+def _is_tls_requested() -> bool:
+    return bool(os.environ.get("DOCKER_TLS_VERIFY") or os.environ.get("DOCKER_TLS"))
 
 
 def _find_config_directory() -> Path:

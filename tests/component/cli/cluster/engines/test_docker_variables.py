@@ -94,9 +94,6 @@ def read_version():
         ("tls", "DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH={authority}"),
         ("tls", "DOCKER_TLS_VERIFY=1 DOCKER_CONFIG={all}"),
         ("tls", "DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH={all} REQUESTS_CA_BUNDLE={other}/ca.pem"),
-        # Only the SDK connects with these.
-        ("tls", "DOCKER_CERT_PATH={all}"),
-        ("plain", "DOCKER_TLS=1"),
     ],
 )
 def test_the_engine_is_reached(engines, set_variables, engine, variables):
@@ -119,9 +116,6 @@ def test_an_engine_that_cannot_be_verified_is_not_used(engines, set_variables, e
     [
         ("plain", False, "DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH={all}"),
         ("tls", True, ""),
-        # Only the SDK connects with these.
-        ("tls", False, "DOCKER_TLS_VERIFY=1 DOCKER_CERT_PATH={all}"),
-        ("plain", True, ""),
     ],
 )
 def test_the_engine_of_a_context_is_reached(engines, set_variables, tmp_path, engine, skips_verification, variables):
@@ -132,6 +126,13 @@ def test_the_engine_of_a_context_is_reached(engines, set_variables, tmp_path, en
     assert read_version() == "20.10.24"
 
 
-def test_verification_without_a_host_means_the_port_for_tls(set_variables):
-    set_variables("DOCKER_TLS_VERIFY=1")
+def test_a_request_for_tls_is_not_repeated_without_it(engines, set_variables):
+    set_variables(f"DOCKER_HOST={engines['plain']} DOCKER_TLS=1")
+    with pytest.raises(EnvironmentFault, match="SSL"):
+        read_version()
+
+
+@pytest.mark.parametrize("variable", ["DOCKER_TLS_VERIFY", "DOCKER_TLS"])
+def test_tls_without_a_host_means_the_port_for_tls(set_variables, variable):
+    set_variables(f"{variable}=1")
     assert find_endpoint().address == "tcp://localhost:2376"
