@@ -251,19 +251,6 @@ def test_the_eighth_tab_of_a_browser_can_act_and_gets_updates(page, server, clus
     expect(page.locator("#now")).to_have_text("live")
 
 
-def test_a_program_that_posts_only_a_text_is_told_where_it_was_written(server, cluster):
-    url, _, key = server["url"].partition("#key=")
-
-    def post(path, body):
-        return json.load(urlopen(Request(url + path, json.dumps(body).encode(), {"X-Votesync-Key": key})))
-
-    assert post("hello", {})["writes"] is True
-    answer = post("messages", {"text": "From a script"})
-    assert b"From a script" in cluster.output.read_bytes()[answer["offset"] :].split(b"\n")[1]
-    assert [row[0] for row in answer["rows"]] == [answer["round"]]
-    assert answer["id"]
-
-
 @pytest.mark.parametrize(("path", "body", "code"), [("act", "[]", 400), ("act", '{"verb": "x"}', 409), ("messages", "{}", 400)])
 def test_a_refusal_has_a_sentence_for_the_page(server, path, body, code):
     url, _, key = server["url"].partition("#key=")

@@ -60,10 +60,10 @@ class MessageSender:
         self._messages: list[PageMessage] = []
         self._lock = threading.Lock()
 
-    def send(self, session: str, text: str, node: int | None, cuts_off: bool, waits: bool) -> dict[str, Any]:
-        """Send a message, in a new session if `session` is empty. Return its `id`, `round`, `offset` and the round's `rows`.
+    def send(self, session: str, text: str, node: int | None, cuts_off: bool) -> dict[str, Any]:
+        """Begin to send a message, in a new session if `session` is empty. Return the `id` with which its state is published.
 
-        Unless it `waits`, only the id is known. Raises: CommandFailed if too many messages wait, or if it waits in vain.
+        Raises: CommandFailed if too many messages wait.
         """
         message = PageMessage(secrets.token_hex(6), text, node, cuts_off)
         with self._lock:
@@ -74,17 +74,11 @@ class MessageSender:
             still_waiting = [other for other in self._messages[:-MAX_LISTED] if other.state == "waiting"]
             self._messages = [*still_waiting, *recent, message]
         self._publish()
-        rows = []
-        if waits:
-            rows = self._deliver(message, session)
-            if message.state != "written":
-                raise CommandFailed(message.reason, "")
-        else:
-            threading.Thread(target=self._deliver, args=(message, session), name="message", daemon=True).start()
-        return {"id": message.id, "round": message.round, "offset": message.offset, "rows": rows}
+        threading.Thread(target=self._deliver, args=(message, session), name="message", daemon=True).start()
+        return {"id": message.id}
 
-    def _deliver(self, message: PageMessage, session: str) -> list[list[Any]]:
-        """Send a message, and publish its outcome. Return the row of its round, if it is written."""
+    def _deliver(self, message: PageMessage, session: str) -> None:
+        """Send a message, and publish its outcome and the row of its round."""
         since = time.time()
         stamp = time.time_ns() // 1000
         search = FileSearch(f" time: {stamp} - message: {message.text}\n".encode(), file_size(self._watcher.project.output))
@@ -99,11 +93,10 @@ class MessageSender:
         if message.state == "failed":
             threading.Thread(target=self._await_late_write, args=(message, search), name="message", daemon=True).start()
         if message.round is None:
-            return []
+            return
         time.sleep(LOG_DELAY)  # otherwise the round would reach the page before the events that led to it
         rows = self._watcher.find_rows_of_message(message.round, message.text, since)
         self._hub.append("update", {"rows": rows, **self._watcher.describe_axis()})
-        return rows
 
     def _await_late_write(self, message: PageMessage, search: FileSearch) -> None:
         """Correct the outcome of a listed message if it reaches the file: a later leader may decide a round that has it."""

@@ -38,12 +38,12 @@ class PageActions:
     """The functions behind the page's requests. Each may raise VotesyncError.
 
     `run_action` takes a command and its arguments, and `control_lesson` an operation and the name of a lesson; both may block.
-    `send_message` takes a session ("" for the presenter), a text, a node whether to cut that node off first, and
-    whether to wait until the message is written. It returns the answer to the request.
+    `send_message` takes a session ("" for the presenter), a text, a node, and whether to cut that node off first.
+    It returns the answer to the request.
     """
 
     run_action: Callable[[str, list[str]], str]
-    send_message: Callable[[str, str, int | None, bool, bool], Mapping[str, Any]]
+    send_message: Callable[[str, str, int | None, bool], Mapping[str, Any]]
     control_lesson: Callable[[str, str], None]
 
 
@@ -168,8 +168,7 @@ class LiveHandlers:
             session = f"guest-{digest[:5]}"
             node = None  # otherwise guests could fill the list of waiting messages from the smaller side of a partition
         cuts_off = node is not None and body.get("cutsOff") is True
-        waits = "node" not in body  # the page always names a node or null, and learns the outcome from the stream
-        return JSONResponse(await run_in_threadpool(self._actions.send_message, session, text, node, cuts_off, waits))
+        return JSONResponse(await run_in_threadpool(self._actions.send_message, session, text, node, cuts_off))
 
     async def _read_presenter_request(self, request: Request) -> dict[str, Any]:
         """Return the body of a request that only the presenter may send."""
