@@ -11,7 +11,7 @@ from votesync_cli.advice import format_command_line, quote_word
 from votesync_cli.lab.grade.card import CONTRACT, CardRow, ScenarioResult, ScoreCard, build_row
 from votesync_cli.lab.grade.failure_report import FailureReport, omit_shown_faults
 from votesync_cli.lab.grade.judge import Grade
-from votesync_cli.lab.grade.promises import PROMISES, REPORT_ORDER, SUITE_NAMES
+from votesync_cli.lab.grade.promises import PROMISES, REPORT_ORDER
 from votesync_cli.lab.grade.scenarios import SCENARIOS
 from votesync_cli.lab.grade.setup import DEFAULT_NODES, DEFAULT_TIMEOUT, GradeSetup
 from votesync_cli.result import FileContent, PagePart, Quote, Table, plural
@@ -136,7 +136,7 @@ class CardOutput:
     def to_junit(self) -> str:
         """Return JUnit XML: a suite for each promise, and a test for each scenario. What was not exercised is skipped."""
         root = Xml.Element("testsuites", name="votesync grade")
-        for promise, title in SUITE_NAMES.items():
+        for promise, title in PROMISES.items():
             suite = Xml.SubElement(root, "testsuite", name=title)
             for name in dict.fromkeys(played.scenario for played in self.card.played):
                 self._add_case(suite, promise, name)

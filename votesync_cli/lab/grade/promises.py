@@ -25,16 +25,6 @@ PROMISES = {
 # Broken promises are shown in this order: safety before liveness, and a cause before the damage that it does.
 REPORT_ORDER = (ONE_WRITER, PREFIX, NO_INVENTION, NO_LOSS, NO_DUPLICATE, ORDER, REAL_TIME, ANSWERED, MINORITY, CLOCKS, RECOVERY)
 
-# Programs find the suites of a JUnit file by these names, so they stay as they were released.
-SUITE_NAMES = PROMISES | {
-    NO_LOSS: "What was answered stands in the file",
-    NO_DUPLICATE: "Nothing stands in it twice",
-    NO_INVENTION: "Nothing in it was invented",
-    ORDER: "Whole blocks, in rounds sorted by time",
-    REAL_TIME: "What was answered first comes first",
-    RECOVERY: "After a fault, all is well again",
-}
-
 # The rules of `verify` behind a promise; the first is the one that proves it.
 _GRADED_RULES = {name: rule.promise for name, rule in promises.RULES.items() if rule.is_graded}
 RULES = {promise: [name for name in _GRADED_RULES if _GRADED_RULES[name] == promise] for promise in _GRADED_RULES.values()}

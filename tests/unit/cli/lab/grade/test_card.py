@@ -83,7 +83,7 @@ def test_junit_has_a_test_for_each_promise_and_scenario():
         "restart",
         "dead-node",
     ]
-    suite = next(suite for suite in root if suite.get("name") == "What was answered stands in the file")
+    suite = next(suite for suite in root if suite.get("name") == PROMISES[NO_LOSS])
     assert (suite.get("tests"), suite.get("failures"), suite.get("skipped")) == ("3", "2", "0")
     assert "message 1 <&>" in (suite.findtext("testcase/failure") or "")
 
