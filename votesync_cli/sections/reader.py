@@ -63,7 +63,6 @@ class PrintedSections(NamedTuple):
     """The critical sections that the nodes printed, the `markers` that count, and the `ignored` ones, in the order of time.
 
     `obstacle` says why the sections cannot show that there was no overlap. An overlap among them is real all the same.
-    `exemption` is a sentence that says why such an overlap fails no rule, if that is so.
     """
 
     sections: Sequence[CriticalSection] = ()
@@ -71,7 +70,6 @@ class PrintedSections(NamedTuple):
     ignored: Sequence[Marker] = ()
     obstacle: str = ""
     names: NodeNames = NUMBERED
-    exemption: str = ""
 
 
 def read_sections(outputs: Iterable[tuple[int, Iterable[str]]], shift: int = 0, names: NodeNames = NUMBERED) -> PrintedSections:

@@ -42,7 +42,6 @@ from votesync_cli.verify.rules_file import (
 from votesync_cli.verify.rules_history import HistoryChecker
 from votesync_cli.verify.rules_journal import JournalChecker, KnownFile
 from votesync_cli.verify.rules_sections import (
-    EXEMPTION_WITHOUT_PEERS,
     check_sections,
     choose_result,
     describe_extra_sections,
@@ -364,9 +363,8 @@ class _Checker:
             by_sections, note = check_sections(
                 printed, self._framing, self._evidence.histories, is_mixed=self._has_mixed_blocks, since=since
             )
-            exemption = EXEMPTION_WITHOUT_PEERS if self._evidence.node_kind.has_assumed_roles else printed.exemption
-            if by_sections.findings.count and exemption:
-                by_sections, note = withdraw_overlaps(by_sections, exemption)
+            if by_sections.findings.count and self._evidence.node_kind.has_assumed_roles:
+                by_sections, note = withdraw_overlaps(by_sections)
             if note and (printed.sections or self._votes is None):  # nodes that log their votes need not print any
                 self._notes.insert(0, note)
             results["one-writer"] = choose_result(results.get("one-writer"), by_sections)

@@ -26,8 +26,6 @@ from votesync_cli.verify.verdict import Coverage, Place
 
 MAY_OVERLAP = "two nodes may have had the permission at once"  # a `Note.problem`
 _OVERLAP_HINT = "A node may print ENTER only after it has got the permission, and has to print LEAVE before it passes that on."
-# Nothing says that such nodes print LEAVE before they pass the permission on, so an overlap of their lines proves nothing.
-EXEMPTION_WITHOUT_PEERS = "An overlap fails `one-writer` only if the nodes have ID and PEERS."
 
 
 def check_sections(
@@ -75,11 +73,14 @@ def check_sections(
     return result, Note(f"No two nodes were in the critical section at once ({plural(total, 'section')}).", weight)
 
 
-def withdraw_overlaps(result: RuleResult, exemption: str) -> tuple[RuleResult, Note]:
-    """Return a failed result as one that is not checked, and a note on its overlaps that ends with the `exemption`."""
+def withdraw_overlaps(result: RuleResult) -> tuple[RuleResult, Note]:
+    """Return a failed result as one that is not checked, and a note on its overlaps.
+
+    Nothing says that nodes without PEERS print LEAVE before they pass the permission on, so their overlap proves nothing.
+    """
     sentence = (
         f"By the ENTER and LEAVE lines, {result.findings.first.what}. Either both had the permission, or a node prints LEAVE"
-        f" only after it has passed the permission on. {exemption}"
+        " only after it has passed the permission on. An overlap fails `one-writer` only if the nodes have ID and PEERS."
     )
     note = Note(sentence, problem=MAY_OVERLAP)
     coverage = replace(result.coverage, checked=0)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from itertools import chain
 
 from votesync_cli.advice import format_command
@@ -12,9 +11,8 @@ from votesync_cli.evidence.reading.earlier_runs import has_written, list_own_log
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.missing_file import describe_rollback
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, group_by_node
-from votesync_cli.evidence.runs.store import Run
 from votesync_cli.sections.markers import has_marker_word
-from votesync_cli.sections.reader import PrintedSections, explain_unusable_sections, find_overlaps, read_sections
+from votesync_cli.sections.reader import PrintedSections, explain_unusable_sections, read_sections
 
 
 def read_printed_sections(run_evidence: RunEvidence) -> PrintedSections:
@@ -25,20 +23,6 @@ def read_printed_sections(run_evidence: RunEvidence) -> PrintedSections:
     starts = {part.run.name: part.start for part in run_evidence.file_history.parts if part.run}
     known = [run for run in run_evidence.earlier_runs if run.name in starts]
     runs = [run for run in known if has_written(run, run_evidence.file, starts[run.name])]
-    printed = _read_with_runs(run_evidence, runs)
-    # Versions up to 0.13.0 read a run only if it had made the file longer. A file that passed there must not fail now.
-    exempt = [run for run in runs if (run.size or 0) <= run.begins_at]
-    if not exempt or not find_overlaps(printed.sections):
-        return printed
-    others = _read_with_runs(run_evidence, [run for run in runs if run not in exempt])
-    if find_overlaps(others.sections):
-        return others
-    command = format_command(f"verify --run {exempt[-1].name}")
-    return printed._replace(exemption=f"That run began the file again, so the overlap fails `one-writer` only in {command}.")
-
-
-def _read_with_runs(run_evidence: RunEvidence, runs: Sequence[Run]) -> PrintedSections:
-    """Read what the nodes printed in this run and in those earlier ones."""
     earlier_logs = [LogFiles(list_own_logs(run)) for run in runs]
     try:
         outputs = [_select_marker_lines(logs) for logs in (*earlier_logs, run_evidence.logs)]

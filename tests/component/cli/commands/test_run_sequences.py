@@ -197,8 +197,8 @@ def test_down_removes_a_copy_that_was_not_needed(sequence):
     assert not list((sequence.directory / ".votesync" / "kept").iterdir())
 
 
-@pytest.mark.parametrize(("old_rounds", "code"), [(3, 0), (1, 1)])
-def test_an_overlap_in_a_run_that_emptied_the_file_fails_only_where_it_did_in_0_13(sequence, engine, old_rounds, code):
+@pytest.mark.parametrize("old_rounds", [pytest.param(3, id="a shorter file"), pytest.param(1, id="a longer file")])
+def test_an_overlap_fails_also_in_a_run_that_began_the_file_again(sequence, engine, old_rounds):
     (sequence.directory / "compose.yml").write_text(COMPOSE.replace("ID:", "MODO: w, ID:"), "utf-8")
     for rounds in (old_rounds, 2):
         sequence.cli("up", "--no-wait")
@@ -208,10 +208,7 @@ def test_an_overlap_in_a_run_that_emptied_the_file_fails_only_where_it_did_in_0_
             now += 0.01
             engine.printed[name] = [LogLine(name, f"ENTER {now:.6f}", now), LogLine(name, f"LEAVE {now + 1:.6f}", now + 1)]
         sequence.cli("down")
-    said = sequence.cli("verify", code=code)
-    assert "entered the critical section while" in said
-    if not code:
-        sequence.cli(*said.partition("only in `votesync ")[2].partition("`")[0].split(), code=1)
+    assert "entered the critical section while" in sequence.cli("verify", code=1)
 
 
 def test_verify_says_where_the_old_file_is_while_the_new_one_is_empty(sequence):
