@@ -39,11 +39,6 @@ DECLARE_CLIENT_HINT = "To include a client in `up`, `wait` and `down`, give its 
 LOG_DRIVER = "json-file"
 LOG_OPTIONS = {"max-size": "100m", "max-file": "5"}
 
-# Fields that released versions did not have. While they are empty they stay out of the hash, so that no service is recreated.
-_NEWER_FIELDS = frozenset(
-    {"working_dir", "logging", "userns_mode", "disables_healthcheck", "published_up_to", "dockerfile", "stage", "network"}
-    | {"aliases", "extra_hosts", "cap_add", "source_hash"}
-)
 # No container has these.
 DERIVED_FIELDS = frozenset(
     {"other_volumes", "runs_votesync", "owns_data_dir", "has_ignored_keys", "has_assumed_role", "found_shared_path"}
@@ -222,9 +217,9 @@ class Service:
 
         A client's `NODES` and `CLIENTS` are left out too, so that it is not recreated when others are added or removed.
         """
-        configuration = asdict(self, dict_factory=_without_empty_newer_fields)
+        configuration = asdict(self, dict_factory=_without_empty_fields)
         for name in "depends_on", *DERIVED_FIELDS:
-            del configuration[name]
+            configuration.pop(name, None)
         if self.role == "client" and self.runs_votesync:
             configuration["environment"] = {
                 name: value for name, value in self.environment.items() if name not in ("NODES", "CLIENTS")
@@ -665,8 +660,9 @@ def describe_other_services(names: Sequence[str]) -> str:
     return f"Left to Compose, as neither node nor client: {', '.join(names)}."
 
 
-def _without_empty_newer_fields(fields: list[tuple[str, Any]]) -> dict[str, Any]:
-    return {name: value for name, value in fields if value or name not in _NEWER_FIELDS}
+def _without_empty_fields(fields: list[tuple[str, Any]]) -> dict[str, Any]:
+    """Leave out what a service does not use, so that a new field recreates only the services that set it."""
+    return {name: value for name, value in fields if value}
 
 
 def _is_within(path: str, parent: str) -> bool:
