@@ -237,7 +237,7 @@ def copy_logs(
         (state.service, partial(engine.raw_log, project, state.service), recorded_log_path(stage, state)) for state in services
     ]
     kind = project.node_kind
-    # The links record the lines of local nodes. Without links, versions up to 0.9.0 recognize the nodes by this file.
+    # A recorded log lacks the times that the engine has for its lines. For local nodes, the links record them.
     if not kind.has_admin_socket or (kind.has_links and any(state.container for state in services)):
         logs.append(("printed lines", partial(read_printed_records, engine, project), stage / store.CLIENTS / PRINTED_FILE))
     for start in range(0, len(logs), _PARALLEL_LOGS):

@@ -136,11 +136,9 @@ class ErasureGuard:
                 write_file(local_directory(project).with_suffix(_RELEASED), "\n".join(released))
 
     def _replace_markers(self, project: ComposeProject, names: Collection[str], fingerprint: str) -> None:
-        """Record a fingerprint. With the project's label, an older release's `down`, which cannot update it, removes it."""
-        record = {labels.FINGERPRINT: fingerprint, labels.PROJECT: project.name}
         self._manager.remove_markers(project, names, [labels.FILE])
         for name in names:
-            self._manager.add_marker(project, name, labels.FILE, **record)
+            self._manager.add_marker(project, name, labels.FILE, **{labels.FINGERPRINT: fingerprint})
 
     def _read_recorded(self, project: ComposeProject) -> dict[str, str]:
         markers = self._manager.read_markers(f"{labels.FILE}={project.name}")

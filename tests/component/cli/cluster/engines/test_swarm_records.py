@@ -447,18 +447,20 @@ def test_the_owner_is_warned_if_docker_has_removed_the_nodes(swarm, engine, proj
     assert "the copy of the file here was not checked" in progress[-1]
 
 
-def test_an_older_release_removes_the_fingerprints_that_it_cannot_update(swarm, engine, project):
+@pytest.mark.parametrize("has_project_label", [False, pytest.param(True, id="as 0.19.0 stored them")])
+def test_the_fingerprints_outlive_the_services(swarm, engine, project, has_project_label):
     swarm.task_state = "failed"
     stop(engine, project)
+    if has_project_label:
+        for config in swarm.configs({"label": [f"{labels.FILE}={project.name}"]}):
+            config["Spec"]["Labels"][labels.PROJECT] = project.name
+        assert swarm.configs(labels.swarm_filter(project))
     project.paths.runs.mkdir()
     swarm.networks = lambda filters: []
     swarm.inspect_swarm = lambda: {"Spec": {}}
     engine.teardown(project)
     with pytest.raises(CheckFailed, match="no confirmed copy"):
         engine.check_discard(project)
-    for config in swarm.configs(labels.swarm_filter(project)):  # the `down` of 0.16.0
-        swarm.remove_config(config["ID"])
-    engine.check_discard(project)
 
 
 def test_the_owner_learns_which_directory_has_erased_its_cluster(swarm, engine, project, monkeypatch, progress):
