@@ -346,7 +346,7 @@ OTHER_KEYS = {
     "a log driver": keys(JSON_FILE),
     "log options without a driver": keys("logging: {options: {max-size: 1m}}"),
     "no log": keys("logging: {driver: none}").noted("the log driver none"),
-    "an entry point": keys("entrypoint: [x]").noted("ignores `entrypoint`"),
+    "an entry point": keys("entrypoint: [x]").refused("ignores `entrypoint`"),
     "replicas": keys("deploy: {replicas: 2}").noted("ignores `deploy`"),
     "the default network": keys("networks: [default]"),
 }

@@ -102,11 +102,9 @@ def find_start_obstacle(
     `unread` is what the parser has left out.
     """
     limits = list(unread)
-    # If all nodes have a mount at /data, every release starts them, with a note about the keys that it ignores.
-    if any(service.role == "node" and service.mounted_data_dir is None for service in services):
-        for service in services:
-            with collect_error(limits):
-                _check_supported_keys(source, service)
+    for service in services:
+        with collect_error(limits):
+            _check_supported_keys(source, service)
     for limit in limits:
         limit.is_left_to_compose = True
     # What was not read may be the reason for the other problems, so it comes first.

@@ -61,6 +61,7 @@ def test_nodes_of_the_user_need_no_data_directory_and_their_variables_are_their_
         ({"volumes": (SHARED, "state{id}:/data")}, "state0:/data", True),
         ({"networks": ["backend"]}, "`networks`", True),
         ({"entrypoint": "./node"}, "`entrypoint`", True),
+        ({"entrypoint": "./node", "volumes": (SHARED, DATA)}, "`entrypoint`", True),
         ({"build": "https://example.org/node.git"}, "only from a directory", True),
         ({"variables": {"PEERS": "0=node-a:6000,1=node-b:6000"}}, "at node-b:6000, but it is at beta:6000", True),
         ({"variables": {"CLUSTER_PORT": 7000}}, "but it is at alpha:7000", False),
@@ -74,12 +75,6 @@ def test_what_keeps_the_nodes_from_starting_matters_only_for_a_start(tmp_path, c
     with pytest.raises(ComposeFileError, match=problem) as caught:
         project.require_startable()
     assert ("compose up" in caught.value.hint) == is_for_compose
-
-
-def test_nodes_that_the_releases_started_despite_an_ignored_key_still_start(tmp_path):
-    project = read(tmp_path, volumes=(SHARED, DATA), entrypoint="./node")
-    project.require_startable()
-    assert any("`entrypoint`" in note for note in project.notes)
 
 
 @pytest.mark.parametrize(
