@@ -117,7 +117,7 @@ def choose_word(outcome: Outcome, answers: Sequence[Answer], *, may_hang: bool =
 
 
 def read_conclusion(fields: Mapping[str, Any]) -> Conclusion | None:
-    """Read the result of `to_json`, which had no `word` up to 0.18.0. Return None if the fields are missing or damaged."""
+    """Read the result of `to_json`; None if it is missing or damaged. Without a `word`, the answers decide that."""
     if "answers" not in fields:
         return None
     with suppress_and_log(KeyError, TypeError, ValueError):

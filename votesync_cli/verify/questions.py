@@ -421,7 +421,7 @@ def _check_compared_writers(file: FileFacts, chaos: ChaosFacts | None) -> Findin
         text = f"only {plural(chaos.tested_writes, 'write')} could be tested"
         yield Finding(Reply.NOT_TESTED, f"{text}. {gaps}" if gaps else text)
     elif chaos and chaos.tested_writes:
-        writers = f" of {plural(chaos.tested_writers, 'node')}" if chaos.tested_writers else ""  # older records lack it
+        writers = f" of {plural(chaos.tested_writers, 'node')}" if chaos.tested_writers else ""
         seen = "came to write" if chaos.is_traced else "opened the file for writing"
         text = f"in {plural(chaos.tested_writes, 'tested write')}{writers}, no second node {seen}"
         yield Finding(Reply.YES, f"{text}. {gaps}" if gaps else text)

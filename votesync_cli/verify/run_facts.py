@@ -129,7 +129,7 @@ class ChaosFacts(NamedTuple):
     proven_writers: str = ""  # the one of the `failures` that says that both had the permission
     gaps: Sequence[str] = ()  # what was not tested, and why; writes come first, with a remedy if one is known
     delays_writes: bool = False  # it was a run of that kind
-    tested_writers: int = 0  # the nodes that made the `tested_writes`
+    tested_writers: int = 0  # the nodes that made the `tested_writes`; 0 if they were not counted
     writes_by_node: Mapping[str, int] = {}  # by service; the writes that were seen
     last_write_by_node: Mapping[str, float] = {}  # by service, in Unix time; empty unless every write was seen
     has_awaited_download: bool = False  # no write was tested, and the nodes ran while an image for the test was pulled
@@ -160,10 +160,8 @@ class RunFacts(NamedTuple):
     def from_json(cls, row: Mapping[str, Any]) -> RunFacts:
         """Read the result of `to_json`. Raises: KeyError or TypeError if it has other fields."""
         chaos = ChaosFacts(**row["chaos"]) if row["chaos"] else None
-        if chaos and "delays_writes" not in row["chaos"]:  # up to 0.17.0
-            chaos = chaos._replace(delays_writes=chaos.required_delays > 0)
         file = dict(row["file"])
-        file["broken_rules"] = dict(zip(file.pop("rule_names", file["broken_rules"]), file["broken_rules"], strict=True))
+        file["broken_rules"] = dict(zip(file.pop("rule_names"), file["broken_rules"], strict=True))
         state = RunState(**row["state"])
         state = state._replace(idle_nodes=[IdleNode(**node) for node in row["state"].get("idle_nodes", ())])
         return cls(**{**row, "file": FileFacts(**file), "state": state, "chaos": chaos})

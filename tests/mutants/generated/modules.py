@@ -73,6 +73,7 @@ MODULES = {
         "evidence/runs/recorder",
         "evidence/runs/sharing",
         "evidence/runs/starts",
+        "evidence/runs/upgrade",
         "operations/file_watch",
     ),
 }

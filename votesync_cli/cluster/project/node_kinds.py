@@ -61,9 +61,12 @@ def names_custom_node(settings: Mapping[str, Any]) -> bool:
 
 
 def read_recorded_kind(name: str, file_names: Collection[str]) -> NodeKind:
-    """Return the kind with the `name` that a run has stored. Runs up to 0.9.0 have none, and only their files show it."""
-    if name in _BY_NAME:
-        return _BY_NAME[name]
+    """Return the kind with the `name` that a run has stored. Without one, as for loose files, the `file_names` decide."""
+    return _BY_NAME.get(name) or infer_kind_from_files(file_names)
+
+
+def infer_kind_from_files(file_names: Collection[str]) -> NodeKind:
+    """Return the kind of the nodes that have left logs with these names."""
     if LINKS_LOG in file_names:
         return LINKED
     return HAND_WRITTEN if PRINTED_FILE in file_names else BUILT_IN

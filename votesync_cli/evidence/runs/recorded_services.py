@@ -8,10 +8,10 @@ from pathlib import Path
 
 from node_runtime.protocol import votelog
 from votesync_cli.cluster.deploy.failures import excerpt_from_offset, has_crashed
-from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState, State
+from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState
 from votesync_cli.cluster.engines.log_files import read_last_lines
 from votesync_cli.cluster.project.services import BUILT_IN, NodeKind
-from votesync_cli.cluster.project.spec import node_service_name, parse_node_service_name
+from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.logs import read_file_lines
 from votesync_cli.jsonlines import pick_attributes
@@ -37,16 +37,8 @@ def has_other_nodes(run: store.Run, services: Iterable[ServiceState]) -> bool:
 
 
 def list_recorded_services(run: store.Run) -> list[ServiceState]:
-    """Return what `add_services` has stored. Up to 0.10.0, a run has only the logs and the exit codes of its nodes."""
-    if run.services:
-        return [ServiceState(**row, may_finish=bool(run.declared_file)) for row in run.services]
-    logged = (parse_node_service_name(log.stem) for log in (run.path / store.VOTES).glob("*.log"))
-    services = []
-    for node in sorted({*run.exit_codes, *(node for node in logged if node is not None)}):
-        name = run.node_names.get(node, node_service_name(node))
-        state: State = "exited" if node in run.exit_codes else "running"
-        services.append(ServiceState(name, "node", node, state, exit_code=run.exit_codes.get(node)))
-    return services
+    """Return what `add_services` has stored."""
+    return [ServiceState(**row, may_finish=bool(run.declared_file)) for row in run.services]
 
 
 def recorded_log_path(run: Path, service: ServiceState) -> Path:

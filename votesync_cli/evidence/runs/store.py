@@ -29,6 +29,7 @@ from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import UsageError, VotesyncError, check_format
 from votesync_cli.evidence.runs.starts import Start
+from votesync_cli.evidence.runs.upgrade import upgrade_record
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.progress import print_note
 
@@ -51,7 +52,7 @@ REPORT = "report.html"
 KNOWN_ENTRIES = frozenset({RUN_FILE, COMPOSE, SETTINGS, VERDICT, MANUAL_ACTIONS, REPORT, LOCK, *GATHERED})
 
 _FORMAT = 1
-_SHARING_FORMAT = 2  # for a run with `lengths`, in which older versions would read the bytes of later runs too
+_SHARING_FORMAT = 2  # for a run with `lengths`, in which a reader of format 1 would read the bytes of later runs too
 _NAME = re.compile(r"\d{4}-\d\d-\d\dT\d\d-\d\d-\d\dZ(-\d{1,6})?\Z")
 # What a run stores of a `ServiceState`, with the types.
 SERVICE_FIELDS: dict[str, Callable[[Any], object]] = {
@@ -109,15 +110,15 @@ class Run:
     generation: int = 0  # how often the cluster had been recovered
     lengths: Mapping[str, int] = field(default_factory=dict)  # its part of the files that it shares with later runs
     began_empty: bool = False  # it is known that no round was written before this run
-    position: int | None = None  # higher than that of every run before it; versions before 0.7.0 did not record it
+    position: int | None = None  # higher than that of every run before it; without it, the name places the run
     node_names: Mapping[int, str] = field(default_factory=dict)  # the services of a hand-written file, by node id
-    node_kind: str = ""  # the name of a `NodeKind`; versions before 0.10.0 did not record it
+    node_kind: str = ""  # the name of a `NodeKind`; empty if the compose file had no nodes
     declared_file: str = ""  # its path in the project, if the user has declared it; the copy is still called output.txt
     exit_codes: Mapping[int, int | None] = field(default_factory=dict)  # of the nodes that had ended before the run did
-    services: tuple[Mapping[str, Any], ...] = ()  # the nodes, and the others that had ended; not recorded before 0.11.0
-    observed_at: float | None = None  # the Unix time of the `services`; not recorded before 0.19.0
+    services: tuple[Mapping[str, Any], ...] = ()  # the nodes, and the others that had ended
+    observed_at: float | None = None  # the Unix time of the `services`, if it is known
     quiet_seconds: float | None = None  # from the last write until then
-    starts: tuple[Start, ...] = ()  # oldest first; versions up to 0.13.0 did not record them
+    starts: tuple[Start, ...] = ()  # oldest first
     containers: Mapping[str, str] = field(default_factory=dict)  # of the nodes with which `up` began it, by service
     has_other_nodes: bool = False  # some of those were replaced without votesync, and their logs with them
     # The last `up` failed before it had changed a service, as in a build. An `up` that refuses to begin, as for an invalid
@@ -194,8 +195,7 @@ def read_run(path: Path) -> Run | None:
     data = read_json(path / RUN_FILE)
     if data.get("votesync") != "run" or data.get("format") not in (_FORMAT, _SHARING_FORMAT) or (path / RUN_FILE).is_symlink():
         return None
-    if "cut_logs" not in data and data.get("missing"):  # older versions did not record which logs are incomplete
-        data["cut_logs"] = [log.stem for log in (path / VOTES).glob("[!.]*.log")]
+    data = upgrade_record(RUN_FILE, data, path)
     with suppress_and_log(ValueError, TypeError, AttributeError):
         values = {run_field.name: data[run_field.name] for run_field in fields(Run) if data.get(run_field.name) is not None}
         parsed = {name: parse(values[name]) for name, parse in _PARSERS.items() if name in values}
@@ -424,7 +424,7 @@ def disk_size(path: Path) -> int:
 
 
 def _read_position(path: Path) -> int:
-    """Return the position of a run. A run that has none, because an older version wrote it, is placed by its name."""
+    """Return the position of a run. A directory whose `run.json` is missing or has none is placed by its name."""
     position = read_json(path / RUN_FILE).get("position")
     return position if isinstance(position, int) else _position_of_name(path.name)
 

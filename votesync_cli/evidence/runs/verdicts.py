@@ -19,6 +19,7 @@ from typing import Any
 from votesync_cli.cluster.project.path_text import remove_directories
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs.upgrade import upgrade_record
 
 Row = dict[str, Any]  # a line that `verify` or `chaos` prints with --json
 
@@ -34,7 +35,7 @@ class RunVerdict:
 
     verify: Sequence[Row] = ()  # a row for each rule, and then one with the totals
     chaos: Sequence[Row] = ()
-    sha256: str = ""  # of the bytes that the rows of `verify` are about; versions before 0.7.0 did not record it
+    sha256: str = ""  # of the bytes that the rows of `verify` are about; empty if only their number is known
     by: str = ""
     at: str = ""
     conclusion: Row = field(default_factory=dict)  # for `read_conclusion`; that of the last check, until the file changes
@@ -143,11 +144,11 @@ def _join_rows(rules: Sequence[Row], totals: Row) -> list[Row]:
 
 def read_verdict(directory: Path) -> RunVerdict:
     """Return the verdict of the run in a directory. It is empty if `verdict.json` is missing or damaged."""
-    data = store.read_json(directory / store.VERDICT)
-    verify = [_mark_row_of_grade(row) for row in _select_rows(data.get("verify"))]
+    data = upgrade_record(store.VERDICT, store.read_json(directory / store.VERDICT), directory)
+    verify = _select_rows(data.get("verify"))
     sha256, by, at = (str(data.get(key) or "") for key in ("sha256", "by", "at"))
     chaos = _select_rows(data.get("chaos"))
-    fields = data.get("conclusion") or _find_conclusion_of_chaos(chaos, verify)
+    fields = data.get("conclusion")
     conclusion = _pick_conclusion(fields) if isinstance(fields, dict) else {}
     state = data.get("state_after_chaos")
     return RunVerdict(verify, chaos, sha256, by, at, conclusion, state if isinstance(state, dict) else {})
@@ -157,25 +158,8 @@ def _pick_conclusion(totals: Row) -> Row:
     return {key: totals[key] for key in _CONCLUSION_KEYS if key in totals}
 
 
-def _find_conclusion_of_chaos(chaos: Sequence[Row], verify: Sequence[Row]) -> Row:
-    """Return the only conclusion that 0.18.0 stored, unless `verify` has checked another file since, or found more."""
-    checked = _find_totals(verify)
-    match totals := _find_totals(chaos):
-        case {"facts": {"file": {"size": size}}, "verdict": word} if size == checked.get("size"):
-            return totals if word == "FAIL" or checked["verdict"] != "FAIL" else {}
-    return {}
-
-
 def _select_rows(value: object) -> list[Row]:
     return [row for row in value if isinstance(row, dict)] if isinstance(value, list) else []
-
-
-def _mark_row_of_grade(row: Row) -> Row:
-    """Add `found_by` to a row that `grade` stored before 0.7.0. Only its rows repeat the counterexample as their detail."""
-    match row:
-        case {"status": "FAIL", "detail": detail, "counterexample": {"what": what, "places": []}} if detail == what:
-            return {"found_by": "grade", **row}
-    return row
 
 
 def write_verdict(directory: Path, verdict: RunVerdict, private: Iterable[Path] = ()) -> None:

@@ -120,13 +120,3 @@ def test_nodes_that_leave_their_file_empty_have_written_all_the_same():
     conclusion = decide_outcome(RunFacts(EMPTIED, RunState(needs_no_clients=True), chaos))
     assert conclusion.outcome == "no-mistake"
     assert "the nodes have emptied the file again" in conclusion.sentence
-
-
-@pytest.mark.parametrize(
-    ("required_delays", "outcome"),
-    [pytest.param(3, "no-mistake", id="slow writes"), pytest.param(0, "order-not-tested", id="random faults")],
-)
-def test_facts_of_0_17_0_tell_the_kind_of_run_by_the_required_delays(required_delays, outcome):
-    row = RunFacts(LOCK, RunState(), SLOW._replace(required_delays=required_delays)).to_json()
-    del row["chaos"]["delays_writes"]
-    assert decide_outcome(RunFacts.from_json(row)).outcome == outcome

@@ -58,12 +58,6 @@ def test_a_run_remembers_a_replaced_node_that_an_earlier_recording_has_noticed()
     assert add_services(run, [node_state(0, container="first"), node_state(1, container="second")]).has_other_nodes is True
 
 
-def test_the_nodes_of_an_old_run_are_known_by_their_logs_and_exit_codes(tmp_path):
-    make_files(tmp_path, "votes/cluster_sync_1.log", "votes/other.log")
-    services = list_recorded_services(replace(RUN, path=tmp_path, exit_codes={1: 3}))
-    assert services == [node_state(0), node_state(1, "exited", exit_code=3)]
-
-
 @pytest.mark.parametrize(
     ("kind", "service", "lines"),
     [

@@ -156,7 +156,9 @@ def chain(place: Path, **last: Any) -> tuple[list[Run], Run]:
         for node in (1, 2):
             (run.path / store.VOTES / f"cluster_sync_{node}.log").touch()
         earlier.append(run)
-    return earlier, made(place, NOON + 3 * HOUR, **{"ended": None, "continues": earlier[-1].name, "begins_at": 300} | last)
+    return store.all_runs(place), made(
+        place, NOON + 3 * HOUR, **{"ended": None, "continues": earlier[-1].name, "begins_at": 300} | last
+    )
 
 
 def test_vote_logs_of_earlier_runs_count_as_long_as_they_are_complete(tmp_path):
