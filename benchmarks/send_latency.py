@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import subprocess
 import tempfile
 import time
@@ -26,6 +27,7 @@ def measure_send(directory: Path, lines: int) -> Result:
             direct = _time_lines(project, lines, is_direct=True)
             # Without the cluster's identity, `send` trusts no address, and takes the route that it has on Docker Desktop.
             (project / ".votesync" / "cluster-id").unlink()
+            shutil.rmtree(next(project.glob("shared_data/.votesync/*.identity")))
             through_exec = _time_lines(project, lines, is_direct=False)
         finally:
             _run(project, "down", "-v")

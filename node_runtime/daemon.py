@@ -12,12 +12,15 @@ import gc
 import traceback
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
+from pathlib import Path
 
 from node_runtime.clock import Clock
 from node_runtime.core.members import is_uninvited
 from node_runtime.disk.faulty import FaultyDisks
 from node_runtime.errors import NodeError
 from node_runtime.first_members import choose_first_members
+from node_runtime.identity import keep_identity
 from node_runtime.log_writer import LogWriter
 from node_runtime.node import Node
 from node_runtime.output_lock import lock_output
@@ -68,7 +71,7 @@ def run(config: NodeConfig) -> int:
     """Open the journal and the shared file, then run the event loop until the node stops."""
     if not lock_output(config.shared_dir, config.cluster, config.node):
         return _refuse_file(config)
-    config = choose_first_members(config)
+    config = choose_first_members(_add_identity(config))
     clock = Clock()
     disks = FaultyDisks()
     core, journal, file = open_node(config, disks.journal, clock.ticks, shared=disks.shared)
@@ -90,6 +93,18 @@ def run(config: NodeConfig) -> int:
         if text_log is not None:
             text_log.close()
         output.close()
+
+
+def _add_identity(config: NodeConfig) -> NodeConfig:
+    """Return the configuration with the identity that the nodes have recorded, if they have a directory in common."""
+    if config.has_copy and config.marks_dir is None:
+        return config
+    markers = Path(config.marker_dir).parent
+    try:
+        return replace(config, cluster_id=keep_identity(markers, config.cluster_id))
+    except OSError as error:  # the node can still vote, and a client that expects an identity refuses a node without one
+        _write_stderr(f"votesync node: cannot record the cluster's identity in {markers}: {error.strerror}.\n")
+        return config
 
 
 def _warn_of_other_port(config: NodeConfig) -> None:

@@ -14,7 +14,7 @@ import typer
 from node_runtime import platform
 from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.cluster.engines import selection
-from votesync_cli.cluster.engines.cluster_id import do_nodes_tell_id, read_cluster_id
+from votesync_cli.cluster.engines.cluster_id import do_nodes_tell_id, read_id_for_clients
 from votesync_cli.cluster.engines.context import in_current_directory, open_project, read_project
 from votesync_cli.cluster.project.state import Intent
 from votesync_cli.debug_log import suppress_and_log
@@ -68,7 +68,7 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
         print_progress(f"These addresses work on this machine only. To let others connect, use Docker: {command}")
     facts: dict[str, object] = {
         "cluster": project.cluster,
-        "cluster_id": read_cluster_id(project, services),
+        "cluster_id": read_id_for_clients(project, services),
         "nodes_tell_id": do_nodes_tell_id(project, services),
         "nodes": nodes,
         "authority": None,

@@ -24,6 +24,8 @@ def list_tunnels(cluster, service="cluster_sync_1"):
 def begin_through_exec(cluster):
     """Return a stream that has one process beside node 0 for many batches. Without an identity, no address is trusted."""
     (cluster.directory / ".votesync" / "cluster-id").unlink(missing_ok=True)
+    for record in cluster.directory.glob("shared_data/.votesync/*.identity"):
+        shutil.rmtree(record)
     stream = Stream(cluster, "exec", random.Random(1), "--timeout", str(LIMIT))
     stream.await_acks()
     (tunnel,) = list_tunnels(cluster)

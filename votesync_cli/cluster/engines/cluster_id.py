@@ -3,6 +3,9 @@
 An identity belongs to a directory. A project that is moved takes it along, and a copy gets a new one. The copy remembers the
 original's, and has it again when it is restored in the original's place (docs/internals/project-states.md).
 
+Nodes that Compose has started get no identity from votesync. They take the one that they have recorded themselves, or choose a
+new one (node_runtime/identity.py), which then is the project's.
+
 A swarm's cluster can be operated from many directories, so its access files may name many identities, and its nodes check none.
 The exception is a backup that was restored as a *separate* cluster: it has one identity, which its other directories adopt.
 """
@@ -12,15 +15,16 @@ from __future__ import annotations
 import json
 import secrets
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from pathlib import Path
 from typing import Any
 
 from node_runtime.file_system import is_same_path
+from node_runtime.identity import read_identity, read_identity_of_running_nodes
 from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.project.compose.images import is_generated_name
-from votesync_cli.cluster.project.journals import has_name_on_swarm
+from votesync_cli.cluster.project.journals import find_markers_dir, has_name_on_swarm
 from votesync_cli.cluster.project.path_text import decode_path, encode_resolved_path
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
@@ -35,6 +39,31 @@ def read_cluster_id(project: ComposeProject, observed: Sequence[ServiceState] = 
     in_use = Counter(service.cluster_id for service in observed if service.cluster_id and not service.is_misplaced)
     if in_use:
         return in_use.most_common(1)[0][0]
+    if _runs_without_given_id(observed):
+        return _read_id_of_nodes(project, read_identity) or _read_own_id(project)
+    return _read_own_id(project) or _read_id_of_nodes(project, read_identity)
+
+
+def read_id_for_clients(project: ComposeProject, observed: Sequence[ServiceState]) -> str | None:
+    """Return the identity that the `observed` nodes expect of a client."""
+    told = _read_id_of_nodes(project, read_identity_of_running_nodes) if _runs_without_given_id(observed) else None
+    return told or read_cluster_id(project, observed)
+
+
+def _runs_without_given_id(observed: Iterable[ServiceState]) -> bool:
+    """Return whether nodes run on this machine, and votesync has given an identity to none of them."""
+    nodes = [service for service in observed if service.role == "node" and service.state == "running"]
+    return bool(nodes) and not any(node.cluster_id or node.host or node.may_use_other_files for node in nodes)
+
+
+def _read_id_of_nodes(project: ComposeProject, read: Callable[[Path], str | None]) -> str | None:
+    with suppress_and_log(OSError):  # only the nodes' user may be able to read it
+        return read(find_markers_dir(project).parent) if project.nodes else None
+    return None
+
+
+def _read_own_id(project: ComposeProject) -> str | None:
+    """Return the identity in votesync's own record, unless that was copied from a project which still has it."""
     identities = _read_identities(project.directory)
     if not identities:
         return None
