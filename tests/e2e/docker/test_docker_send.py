@@ -2,13 +2,10 @@
 
 import random
 import shutil
-import subprocess
-import sys
 
 import pytest
 
 from tests.e2e.docker.docker_cluster import docker
-from tests.released.versions import code_of
 from tests.support.cli import ROOT
 from tests.support.send_law import Stream
 from tests.support.waiting import LIMIT, until
@@ -60,13 +57,3 @@ def test_a_stream_reaches_custom_nodes(make_cluster):
     stream.await_acks(100)
     assert not list_tunnels(cluster), "nothing runs in the container of a custom node"
     stop_and_check(cluster, stream)
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("version", ["c070be3", "1bf69948"])
-def test_a_stream_reaches_the_containers_of_a_release(make_cluster, version):
-    cluster = make_cluster(f"old{version}")
-    environment = {**cluster.environment, "PYTHONPATH": str(code_of(version))}
-    command = [sys.executable, "-m", "votesync_cli", *UP, "--nodes", "1"]
-    subprocess.run(command, cwd=cluster.directory, env=environment, check=True)
-    stop_and_check(cluster, begin_through_exec(cluster))

@@ -11,10 +11,6 @@ from node_runtime.net.splice import splice_sockets
 from votesync_cli.errors import CommandFailed
 
 
-class NoTunnel(CommandFailed):
-    """The supervisor of a node is of 0.5.0 or older, and cannot pass a connection on."""
-
-
 def start_tunnel(far: socket.socket, cleanup: contextlib.ExitStack, decode: Callable[[bytes], bytes] = bytes) -> socket.socket:
     """Return a socket whose bytes a thread exchanges with `far`. It takes over `cleanup`, and runs it when either closes."""
     ours, near = socket.socketpair()

@@ -28,15 +28,13 @@ from votesync_cli.cluster.engines.base import Engine, ServiceState, advise_on_id
 from votesync_cli.cluster.engines.cluster_id import do_nodes_tell_id, read_cluster_id
 from votesync_cli.cluster.engines.context import last_lines, running_nodes
 from votesync_cli.cluster.engines.node_status import look_at_nodes, observe_nodes, wait_for_client_ports
-from votesync_cli.cluster.engines.tunnels import NoTunnel
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory
 from votesync_cli.cluster.project.services import ComposeProject, Service
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault, UsageError, VotesyncError
 from votesync_cli.evidence.cluster_advice import advise_on_obstacles
 from votesync_cli.operations.client_access import find_client_addresses, read_client_credentials
 from votesync_cli.operations.sending.access_file import load_access
-from votesync_cli.operations.sending.by_command import CommandRoute
 from votesync_cli.operations.sending.protocol_watch import ProtocolWatch, require_json_protocol
 from votesync_cli.progress import print_progress
 
@@ -121,7 +119,7 @@ class ProjectRoute:
         self._failover = failover
         self._reopen = reopen
         self._reopened = contextlib.ExitStack()
-        self._route: Route | None = None
+        self._route: Sender | None = None
         self._watch: ProtocolWatch | None = None
         self._has_named_problem = False
         self._history_dir: Path | None = None
@@ -173,11 +171,9 @@ class ProjectRoute:
                 for history in self._history_dir.glob(pattern):
                     chown_to_invoking_user(history)
 
-    def _open_route(self) -> Route:
+    def _open_route(self) -> Sender:
         nodes = self._choose_nodes()
         wait_for_client_ports(self._engine, self._project)
-        if self._engine.hosts and not self._has_tunnels(nodes):
-            return CommandRoute(self._engine, self._project, self._choose_nodes, self._job)
         if self._project.node_kind.is_built_in:
             job = replace(self._job, timeout_hint=f"is a majority of the nodes running? See {format_command('status')}")
         else:
@@ -194,14 +190,6 @@ class ProjectRoute:
         job = replace(self._job, timeout_hint=f"{doubt}; see {format_command('ps')}")
         # Fix the sequence numbers. Otherwise a wrong last number from a node would make the sender renumber its messages.
         return replace(job, first=1, is_new=False) if job.is_new else job
-
-    def _has_tunnels(self, nodes: Sequence[Service]) -> bool:
-        try:
-            self._engine.connect_to_node(self._project, nodes[0]).close()
-        except VotesyncError as error:  # after any error but NoTunnel, the sender tries this node and the others again
-            log_suppressed_error()
-            return not isinstance(error, NoTunnel)
-        return True
 
     def _find_again(self) -> ClusterLocation:
         """Read the project again, and return where its nodes are now.

@@ -6,7 +6,6 @@ import json
 import subprocess
 import sys
 from functools import partial
-from types import SimpleNamespace
 
 import pytest
 
@@ -14,14 +13,11 @@ from node_runtime.client.credentials import NO_CREDENTIALS, Access
 from node_runtime.client.places import ClusterLocation
 from node_runtime.client.queries import IdentityQuery
 from node_runtime.client.sockets import run_query
-from node_runtime.load.sender import LineBatch, Sender, SendJob
+from node_runtime.load.sender import Sender, SendJob
 from node_runtime.protocol.config import Address
 from tests.support.gateway_node import FakeNode, texts
 from tests.support.ports import free_port
 from tests.support.waiting import LIMIT, eventually
-from votesync_cli.cluster.engines.base import ExecResult
-from votesync_cli.errors import CommandFailed, EnvironmentFault
-from votesync_cli.operations.sending.by_command import UNKNOWN_NUMBER, CommandRoute
 from votesync_cli.operations.sending.lines import describe_replies
 from votesync_cli.operations.sending.routes import open_access_route
 
@@ -188,49 +184,3 @@ async def test_an_address_counts_as_the_clusters_only_if_its_node_names_the_clus
         node.status_line = lambda: '{"ok":true,"cluster_id":"ours"}\n'
         assert [await ask(node.address, name) for name in ("ours", "other")] == [True, False]
     assert not await ask(Address("127.0.0.1", free_port()), "ours")
-
-
-def command_route(project, job, run_on):
-    return CommandRoute(SimpleNamespace(run_command=run_on), project, lambda: project.nodes, job)
-
-
-def acks(session, *numbers):
-    return b"".join(b'{"ok":true,"session":"%s","seq":%d}\n' % (session, number) for number in numbers)
-
-
-def test_the_full_disk_of_a_client_of_an_older_release_is_reported(project):
-    failed = ExecResult(4, b'{"event":"failed","error":"File too large","file":"/shared/history/send-1.jsonl"}\n')
-    with pytest.raises(EnvironmentFault, match=r"Cannot write /shared/history/send-1\.jsonl: File too large"):
-        command_route(project, SendJob("send-1", is_new=True, timeout=5), lambda *_: failed).deliver(LineBatch(b"hello\n", 500))
-
-
-@pytest.mark.parametrize(("first", "numbers"), [(7, [7, 8]), (None, [7, UNKNOWN_NUMBER])])
-def test_a_client_that_dies_runs_again_next_to_another_node_only_if_the_numbers_are_known(project, first, numbers):
-    def run_on(project, name, command, stdin, timeout):
-        if name == "cluster_sync_1":
-            return ExecResult(137, acks(b"job", 7) + b'{"ok')
-        assert command[-1] == "--first=7"
-        return ExecResult(0, acks(b"job", 7, 8))
-
-    batch = LineBatch(b"a\nb\n", 1)
-    with contextlib.nullcontext() if first else pytest.raises(CommandFailed, match="next to node 0 failed: exit code 137"):
-        command_route(project, SendJob("job", first, timeout=5), run_on).deliver(batch)
-    assert [message.seq for message in batch.messages] == numbers
-    assert [message.node is not None for message in batch.messages] == [True, bool(first)]
-
-
-@pytest.mark.parametrize(
-    ("job", "answer", "options"),
-    [
-        (SendJob("job", is_new=True), acks(b"job", 1), ["--session=job", "--first=2"]),
-        (SendJob("job", first=7), acks(b"job", 7), ["--session=job", "--first=8"]),
-        (SendJob("job"), acks(b"job", 7), ["--session=job"]),
-        (SendJob("job"), acks(b"job.12", 1), ["--session=job.12"]),
-    ],
-)
-def test_the_next_batch_has_numbers_only_if_no_other_writer_can_take_them(project, job, answer, options):
-    commands = []
-    route = command_route(project, job, lambda _project, _name, command, *_: commands.append(command) or ExecResult(0, answer))
-    route.deliver(LineBatch(b"a\n", 1))
-    route.deliver(LineBatch(b"b\n", 2))
-    assert [word for word in commands[1] if word.startswith(("--session", "--first"))] == options

@@ -12,7 +12,6 @@ from typing import Any, NamedTuple
 from node_runtime.tls import peer_identity
 from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines.base import no_response_error
-from votesync_cli.cluster.engines.tunnels import NoTunnel
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 
 CONNECT_TIMEOUT = 2.0
@@ -57,22 +56,20 @@ class SupervisorConnection:
         except (OSError, ValueError) as error:
             raise EnvironmentFault(f"The connection to {self._title} was lost ({error}).", _advise_doctor()) from None
         if header.get("ok") is not True:
-            raise self._refusal_error(op, header, timeout)
+            raise self._refusal_error(header, timeout)
         return SupervisorReply(header, data)
 
     def connect_to_node(self) -> socket.socket:
         """Return this connection's socket, which from now on leads to the client port of the supervisor's node.
 
-        Raises: NoTunnel if the supervisor is too old for that, and what `ask` raises.
+        Raises: what `ask` raises.
         """
         self.ask("connect")
         self._stream.close()  # or it would keep the socket open
         self._connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         return self._connection
 
-    def _refusal_error(self, op: str, header: dict[str, Any], timeout: float) -> CommandFailed | TimedOut:
-        if op == "connect" and "kind" not in header:  # only the refusal of an unknown request has none
-            return NoTunnel(f"{self._title} runs an older votesync.", f"Update it with {format_retry()}.")
+    def _refusal_error(self, header: dict[str, Any], timeout: float) -> CommandFailed | TimedOut:
         if header.get("kind") == "TimeoutError":
             return no_response_error(self._title, timeout)
         if header.get("kind") == "ConnectionRefusedError":

@@ -393,7 +393,7 @@ class SwarmEngine(Engine, RemoteHosts):
         return ExecResult(int(header["code"]), output[: header["stdout"]], output[header["stdout"] :])
 
     def connect_to_node(self, project: ComposeProject, node: Service) -> socket.socket:
-        """Ask the node's supervisor to pass the connection on. Raises: NoTunnel if it is too old for that, among others."""
+        """Ask the node's supervisor to pass the connection on."""
         with contextlib.ExitStack() as cleanup:
             link = cleanup.enter_context(self.supervisors.connect(project, node.name))
             return start_tunnel(link.connect_to_node(), cleanup)

@@ -18,8 +18,8 @@ from tests.support.ports import free_port
 from tests.support.waiting import LIMIT
 from votesync_cli.cluster.engines.docker.exec_stream import ExecFrames, adapt_pipe
 from votesync_cli.cluster.engines.docker.tunnel import PROGRAM
-from votesync_cli.cluster.engines.swarm.connection import SupervisorConnection, connect_supervisor
-from votesync_cli.cluster.engines.tunnels import NoTunnel, start_tunnel
+from votesync_cli.cluster.engines.swarm.connection import connect_supervisor
+from votesync_cli.cluster.engines.tunnels import start_tunnel
 from votesync_cli.errors import CommandFailed
 
 
@@ -90,13 +90,9 @@ def test_connections_through_a_supervisor_leave_the_operator_its_slots():
         assert stack.enter_context(supervisor()).ask("look").header["ok"]
 
 
-def test_a_node_that_does_not_listen_is_told_apart_from_an_older_supervisor():
+def test_a_node_that_does_not_listen_is_reported_as_starting_or_stopping():
     def refuse():
         raise ConnectionRefusedError
 
     with open_operator_port(refuse)() as link, pytest.raises(CommandFailed, match="starting or stopping"):
         link.connect_to_node()
-    older, connection = socket.socketpair()
-    older.sendall(b'{"ok":false,"error":"op is \'connect\'. It must be one of look, start.","body":0}\n')
-    with older, connection, pytest.raises(NoTunnel):
-        SupervisorConnection(connection, "node 0").connect_to_node()
