@@ -34,5 +34,6 @@ def members(*voters, learner=None, leader=0):
     return {
         "members": nodes + ([] if learner is None else [{"node": learner, "voter": False}]),
         "joining": None,
+        "silent": [],
         "leader": leader,
     }

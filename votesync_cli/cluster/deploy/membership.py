@@ -57,8 +57,7 @@ def next_member_change(
             added = min(missing)
             new_member = {"node": added, "address": wanted[added]}
             return MemberChange({"op": "members", "add": new_member}, f"Adding node {added} to the members")
-    silent = members.get("silent", ())  # nodes before 0.3.0 do not report this
-    unwanted = sorted(is_voter.keys() - wanted.keys(), key=lambda node: (node in silent, node), reverse=True)
+    unwanted = sorted(is_voter.keys() - wanted.keys(), key=lambda node: (node in members["silent"], node), reverse=True)
     to_remove = [*lost_members, *unwanted]
     if not to_remove:
         return None

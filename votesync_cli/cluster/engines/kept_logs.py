@@ -23,10 +23,7 @@ def find_kept_log(project: ComposeProject, name: str, environment: Mapping[str, 
     if service is None or service.data_dir is None:
         return None
     setting = (service.environment if environment is None else environment).get("LOGS", "")
-    path = service.data_dir / KEPT_LOG_FILE
-    if service.role == "links" and not os.path.exists(path):  # the source of a standalone project of 0.7.0 ignores LOGS
-        return None
-    return path if setting.lower() == "text" else None
+    return service.data_dir / KEPT_LOG_FILE if setting.lower() == "text" else None
 
 
 def _list_loggers(project: ComposeProject) -> list[Service]:

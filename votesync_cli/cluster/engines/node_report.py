@@ -6,7 +6,6 @@ A node of the user's may answer with any JSON object, so a field of another type
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeVar, get_args
@@ -18,8 +17,6 @@ from votesync_cli.debug_log import log_suppressed_error
 T = TypeVar("T")
 
 _MAX_AMOUNT = 1e300  # a larger integer may not fit into a float
-# Nodes up to 0.11.0 have no `why_without_advice`. This finds the two pieces of advice that they give.
-_RELEASED_ADVICE = re.compile(r"; start any stopped nodes and .*|(?<=its election timer is held): .*")
 
 
 class PeerLink(NamedTuple):
@@ -104,7 +101,7 @@ def decode_report(answer: Mapping[str, Any]) -> NodeReport:
         is_pre_candidate=_decode_flag(answer.get("pre_candidate")),
         is_healthy=_decode_flag(answer.get("healthy")),
         why=why,
-        why_without_advice=_decode_text(answer.get("why_without_advice")) or _RELEASED_ADVICE.sub("", why),
+        why_without_advice=_decode_text(answer.get("why_without_advice")) or why,
         term=_decode_integer(answer.get("term")),
         leader=_decode_integer(answer.get("leader")),
         reports_leader=_has_nullable(answer, "leader", int),

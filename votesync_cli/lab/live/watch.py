@@ -211,7 +211,7 @@ class ClusterWatcher(threading.Thread):
     def _read_stored_faults(self) -> dict[int, frozenset[str]]:
         """Return the ids of the faults that stopped nodes still have, for the nodes whose faults the page lists as stored.
 
-        A node is left out if its disk cannot be read here, or if its faults have no ids, as up to 0.6.0.
+        A node is left out if its disk cannot be read here, or if a fault of it has no id, as one from `ctl fault`.
         """
         listed = {node for fault in self.feed.state.stored_faults for node in fault.nodes}
         if not listed or not self.project.node_kind.is_built_in:

@@ -22,10 +22,12 @@ def make_node(number, state):
         return NodeStatus(f"n{number}", number, "running" if state == "silent" else state, None, "no answer")
     peers = {str(peer): {"connected": state != "lonely"} for peer in range(3) if peer != number}
     status = {"role": "candidate", "healthy": False, "why": f"no leader known; {QUORUM_ADVICE}", "peers": peers}
+    status["why_without_advice"] = "no leader known"
     if state == "held":
+        status["why_without_advice"] = f"no leader known; {HOLD_REASON}"
         status["why"] = f"no leader known; {HOLD_REASON}: {HOLD_ADVICE}"
     if state in ("leader", "follower"):
-        status |= {"role": state, "healthy": True, "why": "", "leader": 0}
+        status |= {"role": state, "healthy": True, "why": "", "why_without_advice": "", "leader": 0}
     faults = {"cut off": [CUT], "held": [{"kind": "hold", "nodes": [number]}]}
     return NodeStatus(f"n{number}", number, "running", status | {"faults": faults.get(state, [])})
 
