@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from votesync_cli.cluster.project.compose.file import load, read_project_name
-from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
 from votesync_cli.cluster.project.compose.sources import ComposeSources
 from votesync_cli.cluster.project.compose_reading import complete_with_compose, retry_with_compose
 from votesync_cli.cluster.project.declared_file import recall_declared_file
@@ -18,20 +17,29 @@ def load_project(
 ) -> ComposeProject:
     """Parse the files, ask Compose for what only it can read, and give the nodes the PEERS that fit their data.
 
-    `text` stands for the content of the main file. With `starts_over`, the data is about to be moved aside. Files that
-    have no node without VOTESYNC_OUTPUT are read with the value with which their cluster was started.
+    `text` stands for the content of the main file. With `starts_over`, the data is about to be moved aside. If
+    VOTESYNC_OUTPUT is not set, hand-written files are read with the value with which their cluster was started.
 
     Raises: UsageError if there is no such file, ComposeFileError if one is invalid, EnvironmentFault if it cannot be read.
     """
     try:
         project = _read_files(sources, name, text)
-    except NoNodeService:
-        if recalled := recall_declared_file(sources, read_project_name(sources, name)):
+    except ComposeFileError:
+        if started := _read_as_started(sources, name, text):
             log_suppressed_error()
-            with suppress_and_log(UsageError):  # the files have changed since the start
-                return load_project(recalled, name, text, starts_over=starts_over)
+            return started
         raise
+    if project.node_kind.is_hand_written:
+        project = _read_as_started(sources, name, text) or project
     return resolve_fresh_peers(project, starts_over=starts_over)
+
+
+def _read_as_started(sources: ComposeSources, name: str | None, text: str | None) -> ComposeProject | None:
+    """Return the project with the file that was declared for its open run, or None if there is no such file."""
+    with suppress_and_log(UsageError):  # the files have changed since the start, so they count as they are now
+        if recalled := recall_declared_file(sources, read_project_name(sources, name)):
+            return _read_files(recalled, name, text)
+    return None
 
 
 def _read_files(sources: ComposeSources, name: str | None, text: str | None) -> ComposeProject:

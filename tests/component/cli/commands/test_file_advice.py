@@ -191,6 +191,14 @@ def test_other_commands_use_that_file_until_the_run_has_ended(tmp_path, monkeypa
     assert "The services here have" in read_refusal()
 
 
+def test_that_file_takes_precedence_over_the_usual_one_until_the_run_has_ended(tmp_path, monkeypatch):
+    write_project(tmp_path, ["./data:/data", "./shared_data:/shared"])
+    run = start_with_variable(monkeypatch)
+    assert read_project(OPTIONS).output == tmp_path / "data/book.txt"
+    store.write_run(replace(run, ended=store.now()))
+    assert read_project(OPTIONS).output == tmp_path / "shared_data/output.txt"
+
+
 def test_a_declaration_takes_precedence_over_the_file_of_the_open_run(tmp_path, monkeypatch):
     write_project(tmp_path, ["./data:/data"])
     start_with_variable(monkeypatch)
