@@ -246,6 +246,19 @@ def explain_unusable_sections(sections: Sequence[CriticalSection], lines: Iterab
     return ""
 
 
+def describe_nested_sections(markers: Iterable[Marker], names: NodeNames) -> str:
+    """Say so if a node has printed LEAVE twice in a row, as replicas do whose sections overlap. Otherwise return "".
+
+    `markers` are in the order of time. Equal times show no order, so they do not count.
+    """
+    for own in split_by_node(markers):
+        for before, first, second in zip(own, own[1:], own[2:], strict=False):
+            if first.word == second.word == "LEAVE" and before.time < first.time < second.time:
+                name = names.name(first.node)
+                return f"{name} printed LEAVE twice in a row, so two of its replicas may have been in the section at once"
+    return ""
+
+
 def find_overlaps(sections: Iterable[CriticalSection]) -> list[Overlap]:
     """Return an overlap for each section that began while another node was in its own, in the order of time.
 

@@ -12,7 +12,7 @@ from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.missing_file import describe_rollback
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, group_by_node
 from votesync_cli.sections.markers import has_marker_word
-from votesync_cli.sections.reader import PrintedSections, explain_unusable_sections, read_sections
+from votesync_cli.sections.reader import PrintedSections, describe_nested_sections, explain_unusable_sections, read_sections
 
 
 def read_printed_sections(run_evidence: RunEvidence) -> PrintedSections:
@@ -38,6 +38,8 @@ def read_printed_sections(run_evidence: RunEvidence) -> PrintedSections:
         return PrintedSections(obstacle=_explain_missing_nodes(run_evidence.logs.engine_name))
     lines = (line for by_node in outputs for line in chain.from_iterable(by_node.values()))
     ambiguity = next((reading.obstacle for reading in readings if reading.obstacle), "")
+    if run_evidence.has_declared_file and not ambiguity:  # only then can a node have replicas, whose lines are merged
+        ambiguity = max(describe_nested_sections(reading.markers, run_evidence.node_names) for reading in readings)
     obstacle = ambiguity or explain_unusable_sections(sections, lines)
     markers = sorted(marker for reading in readings for marker in reading.markers)
     ignored = sorted(marker for reading in readings for marker in reading.ignored)

@@ -229,6 +229,21 @@ def test_critical_sections_are_judged_without_counting_lines_of_the_users_format
     assert (answers["every_message"], answers["one_writer"]) == ("not tested", writers)
 
 
+@pytest.mark.parametrize(
+    ("moments", "is_checked"),
+    [
+        pytest.param({"ENTER": (1, 3), "LEAVE": (2, 4)}, True, id="two replicas take turns"),
+        pytest.param({"ENTER": (1, 2), "LEAVE": (2, 4)}, True, id="one enters at the time at which the other leaves"),
+        pytest.param({"ENTER": (1, 2), "LEAVE": (3, 4)}, False, id="two replicas are inside at once"),
+    ],
+)
+def test_an_overlap_within_one_service_is_no_mutual_exclusion(lab, moments, is_checked):
+    lab.project.output.write_bytes(file_of([[(0, "0", 100, "1")], [(0, "0", 200, "2")], [(1, "1", 300, "1")]]))
+    lab.printed["a"] = [f"{word} 179755354{second}.5" for word, seconds in moments.items() for second in seconds]
+    lab.printed["b"] = ["ENTER 1797553545.5", "LEAVE 1797553546.5"]
+    assert ("one-writer" not in verify(lab)["not_checked"]) is is_checked
+
+
 def test_on_a_terminal_the_questions_that_need_the_assignments_format_share_a_line(lab):
     lab.project.output.write_bytes(b"line\n" * 12)
     shown = lab.run("verify", "--no-color", is_terminal=True)
