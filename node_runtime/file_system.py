@@ -24,6 +24,19 @@ def file_size(path: AnyPath) -> int:
     return os.path.getsize(path) if os.path.isfile(path) else 0
 
 
+def read_small_file(path: AnyPath, max_mebibytes: int = 2) -> bytes:
+    """Return the content of a file that a user has named. By mistake, that may be a huge file or an endless device.
+
+    Raises: OSError, also if the file is too large.
+    """
+    max_bytes = max_mebibytes << 20
+    with open(path, "rb") as file:
+        data = file.read(max_bytes + 1)
+    if len(data) > max_bytes:
+        raise OSError(errno.EFBIG, f"it is larger than {max_mebibytes} MiB", os.fspath(path))
+    return data
+
+
 def identify_path(path: AnyPath) -> tuple[int | str, ...]:
     """Return a value that is equal for all paths of one file or directory, for use in sets. It must not be stored.
 

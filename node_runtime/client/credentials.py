@@ -10,9 +10,13 @@ from typing import Any, NamedTuple
 
 from node_runtime.client.session import Session
 from node_runtime.errors import ClientError, ClientProtocolError, ConfigError
+from node_runtime.file_system import read_small_file
 from node_runtime.protocol.config import Address, parse_peers
 from node_runtime.protocol.messages import NodeId
 from node_runtime.tls import TlsError, client_context, load_token, peer_identity
+
+# This limits the nesting, for which the JSON parser recurses. A valid file has two objects, and a bracket in each IPv6 address.
+_MAX_BRACKETS = 200
 
 
 class AccessError(ClientError):
@@ -108,12 +112,16 @@ def read_access(path: str) -> Access:
         AccessError: The file is unreadable or invalid.
     """
     try:
-        with open(path, "rb") as file:  # json detects the encoding: PowerShell redirects output as UTF-16
-            return parse_access(json.load(file))
+        data = read_small_file(path)
+        if data.count(b"[") + data.count(b"{") > _MAX_BRACKETS:
+            raise ValueError("it has too many lists and objects")
+        return parse_access(json.loads(data))  # json detects the encoding: PowerShell redirects output as UTF-16
     except OSError as error:
         raise AccessError(f"cannot read {path}: {error.strerror}") from None
     except (ValueError, KeyError, TypeError, AttributeError, ConfigError, TlsError) as error:
-        raise AccessError(f"{path} is not a file of `votesync access` ({type(error).__name__}: {error})") from None
+        raise AccessError(
+            f"cannot use {path}, which is not a file of `votesync access` ({type(error).__name__}: {error})"
+        ) from None
 
 
 def parse_access(fields: Mapping[str, Any]) -> Access:

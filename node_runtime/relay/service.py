@@ -160,7 +160,7 @@ class AdminHandler:
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serve one connection to the admin socket, until it sends a line that is not valid JSON."""
-        with contextlib.suppress(OSError, ValueError), contextlib.closing(writer):
+        with contextlib.suppress(OSError, ValueError, RecursionError), contextlib.closing(writer):
             while line := await reader.readline():
                 reply = await self.answer(json.loads(line))
                 writer.write(json.dumps(reply).encode() + b"\n")

@@ -87,7 +87,7 @@ class OperatorPort:
 
     def _serve(self, connection: socket.socket) -> None:
         # On any error, the client has to reconnect.
-        with contextlib.suppress(OSError, ValueError, NodeError), connection, contextlib.ExitStack() as stack:
+        with contextlib.suppress(OSError, ValueError, RecursionError, NodeError), connection, contextlib.ExitStack() as stack:
             try:
                 connection.settimeout(HANDSHAKE_SECONDS)
                 sock = stack.enter_context(self._authenticate(connection))

@@ -8,6 +8,7 @@ from typing import Annotated, Any
 
 import typer
 
+from node_runtime.file_system import read_small_file
 from votesync_cli.advice import format_command_line
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.errors import Inconclusive, UsageError
@@ -179,8 +180,8 @@ def _describe_coverage(index: VoteLogIndex, recording: Recording) -> str:
 def _read_verdict_file(path: Path) -> list[dict[str, Any]]:
     """Read the rows that `verify --json` printed. Raises: UsageError, OSError."""
     try:
-        return read_verdict(path.read_text(encoding="utf-8").splitlines())
-    except ValueError:
+        return read_verdict(read_small_file(path, max_mebibytes=64).decode().splitlines())
+    except (ValueError, RecursionError):
         raise UsageError(
             f"{path} is not a verdict.", f"To create one: {format_command_line('verify --json > verdict.jsonl')}"
         ) from None

@@ -7,6 +7,7 @@ import re
 from pathlib import Path
 from typing import Any
 
+from node_runtime.file_system import read_small_file
 from votesync_cli.cluster.project.services import Service
 from votesync_cli.errors import UsageError
 
@@ -42,7 +43,7 @@ def security_config(service: Service, directory: Path, *, selinux: bool, is_snap
 
 def _read_seccomp_profile(path: Path) -> str:
     try:
-        return json.dumps(json.loads(path.read_bytes()), separators=(",", ":"))
+        return json.dumps(json.loads(read_small_file(path)), separators=(",", ":"))
     except OSError as error:
         problem = f"cannot be read: {error.strerror}"
     except (ValueError, RecursionError) as error:

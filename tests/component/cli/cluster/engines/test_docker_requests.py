@@ -332,6 +332,9 @@ def test_security_options_are_translated_as_compose_does(tmp_path):
     assert host_config(project_with(tmp_path, "security_opt: [seccomp=unconfined]"))["SecurityOpt"] == ["seccomp=unconfined"]
     with pytest.raises(UsageError, match=r"absent\.json cannot be read"):
         host_config(project_with(tmp_path, "security_opt: [seccomp=absent.json]"))
+    (tmp_path / "large.json").write_bytes(bytes(3 << 20))
+    with pytest.raises(UsageError, match=r"large\.json cannot be read: it is larger than 2 MiB"):
+        host_config(project_with(tmp_path, "security_opt: [seccomp=large.json]"))
 
 
 @pytest.fixture

@@ -15,6 +15,7 @@ from typing import Any
 
 from docker.api.client import APIClient
 
+from node_runtime.file_system import read_small_file
 from votesync_cli.advice import quote_word
 from votesync_cli.cluster.engines.docker.contexts import find_context_name
 from votesync_cli.cluster.engines.docker.images.content import read_last_step
@@ -30,7 +31,8 @@ from votesync_cli.programs import command_output
 # With an attestation, the image would get a new ID from every build.
 _VARIABLES = {"DOCKER_BUILDKIT": "1", "BUILDX_NO_DEFAULT_ATTESTATIONS": "1"}
 _UNQUOTED_TEXT = r"""(?:\\\r?\n|[^'"\n]|'[^'\n]*'|"[^"\n]*")*?"""  # of one instruction, up to a place outside of quotes
-_HERE_DOCUMENT = re.compile(rf"""^[ \t]*(?:RUN|COPY|ADD)\b{_UNQUOTED_TEXT}\s<<-?["']?[A-Za-z_]""", re.IGNORECASE | re.MULTILINE)
+_INSTRUCTION = r"^(?<!\\\n)(?<!\\\r\n)[ \t]*(?:RUN|COPY|ADD)\b"  # not in a line that continues another
+_HERE_DOCUMENT = re.compile(rf"""{_INSTRUCTION}{_UNQUOTED_TEXT}\s<<-?["']?[A-Za-z_]""", re.IGNORECASE | re.MULTILINE)
 
 
 class NeedsBuildKit(EnvironmentFault):
@@ -62,7 +64,7 @@ def is_podman(api: APIClient) -> bool:
 def has_here_document(build: Build) -> bool:
     """Return whether a Dockerfile has a here-document, which the classic builder skips. Raises: EnvironmentFault."""
     with translate_os_errors(build.dockerfile_path):
-        lines = build.dockerfile_path.read_text("utf-8", "replace").split("\n")
+        lines = read_small_file(build.dockerfile_path).decode(errors="replace").split("\n")
     return bool(_HERE_DOCUMENT.search("\n".join(line for line in lines if not line.lstrip().startswith("#"))))
 
 

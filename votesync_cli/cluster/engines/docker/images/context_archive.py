@@ -19,7 +19,7 @@ from docker.utils.build import Pattern, PatternMatcher
 from docker.utils.fnmatch import fnmatchcase
 
 from node_runtime import platform
-from node_runtime.file_system import find_relative_path
+from node_runtime.file_system import find_relative_path, read_small_file
 from node_runtime.protocol.blocks import KEPT_PREFIX
 from node_runtime.protocol.layout import MARKER_DIR
 from node_runtime.state_paths import name_old_directory
@@ -41,7 +41,7 @@ _SHARED_FILES = (
     OWNER_FILE,
 )
 # The SDK does not know escapes and negated classes, and does not look for an exception below a directory with a wildcard.
-_MISREAD_PATTERN = re.compile(r"\\|\[[!^]|^!.*[*?\[].*/")
+_MISREAD_PATTERN = re.compile(r"\\|\[[!^]|^![^*?\[]*[*?\[].*/")
 
 
 def list_data_patterns(project: ComposeProject, context: Path) -> Iterator[str]:
@@ -76,7 +76,7 @@ def read_ignore_file(build: Build) -> str:
     Raises: OSError.
     """
     path = _find_ignore_file(build)
-    return path.read_text("utf-8-sig", "replace") if path.is_file() else ""
+    return read_small_file(path).decode("utf-8-sig", "replace") if path.is_file() else ""
 
 
 def _find_ignore_file(build: Build) -> Path:
@@ -123,7 +123,7 @@ def pack_context(project: ComposeProject, build: Build) -> tuple[IO[bytes], str]
             )
         added = {}
         if not inner_path:
-            added[_OUTSIDE_DOCKERFILE] = build.dockerfile_path.read_bytes()
+            added[_OUTSIDE_DOCKERFILE] = read_small_file(build.dockerfile_path)
             added[".dockerignore"] = "\n".join([*(lines or [".dockerignore"]), _OUTSIDE_DOCKERFILE]).encode()
         archive = _write_archive(build.context, [path for path in paths if path not in added], added)
     return archive, inner_path or _OUTSIDE_DOCKERFILE

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from docker.api.client import APIClient
 from docker.utils import parse_repository_tag
 
+from node_runtime.file_system import read_small_file
 from votesync_cli.cluster.engines.docker.images.identity import find_image
 from votesync_cli.cluster.engines.docker.images.record import ImageRecord
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
@@ -41,7 +42,7 @@ def list_base_images(build: Build) -> set[str]:
 
 def _read_dockerfile(build: Build) -> str:
     with translate_os_errors(build.dockerfile_path):
-        return build.dockerfile_path.read_text("utf-8", "replace")
+        return read_small_file(build.dockerfile_path).decode(errors="replace")
 
 
 def move_tag(api: APIClient, name: str, image: str) -> None:
