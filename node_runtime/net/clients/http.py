@@ -84,6 +84,7 @@ class HttpHandler:
         self._backend = backend
         self._sink = sink
         self._tokens = () if token is None else (token.encode(), monitoring_token(token).encode())
+        self._searched = 0  # bytes that earlier calls of `feed` have seen
         self.is_authenticated = token is None
         self.messages_added = 0
         self.overhead = 0
@@ -91,11 +92,14 @@ class HttpHandler:
 
     def feed(self, data: bytes, limit: int = SLICE) -> bytes:
         """Answer the request once it is complete."""
-        line, has_newline, _ = data.partition(b"\n")
-        request = _REQUEST_LINE.match(line)
-        end = _END_OF_HEAD.search(data)
+        searched = self._searched
+        self._searched = len(data)
+        line_end = data.find(b"\n")
+        end = _END_OF_HEAD.search(data, max(0, searched - len(b"\n\r")))
         head = data if end is None else data[: end.start()]
-        if has_newline and request is None:
+        needs_line = line_end >= searched or end is not None  # not again for each piece of a request that arrives slowly
+        request = _REQUEST_LINE.match(data, 0, line_end) if needs_line else None
+        if needs_line and request is None:
             self._refuse(400, "garbage", "this is neither HTTP/1.0 nor HTTP/1.1")
         elif len(head) > MAX_HEAD:
             self._refuse(431, "too_long", f"a request is longer than {MAX_HEAD} bytes")

@@ -23,6 +23,7 @@ _MESSAGE = re.compile(rb"client/id\{[^{}]{0,64}\}/timestamp\{([^{}]{1,40})\}/mes
 _BOUNDARY = re.compile(rb"\}\s*+(?=client/id\{[^{}]{0,64}\}/timestamp\{[^{}]{1,40}\}/message\{)")
 _NUMBER = re.compile(r"(\d{1,20})(?:\.\d*)?(?:[eE]([+-]?\d{1,2}))?\Z")
 _BODY_STARTS = b"}/message{"
+_MAX_HEAD = len("client/id{}/timestamp{}/message{") + 64 + 40  # bytes before the body
 
 
 def parse_timestamp(text: str) -> int:
@@ -58,14 +59,20 @@ def parse_text_message(data: bytes) -> tuple[int, str]:
     return parse_timestamp(timestamp), body
 
 
-def split_message(data: bytes) -> tuple[bytes, bytes] | None:
-    """Return the first message of `data` and the bytes after it, or None if the message is incomplete."""
-    boundary = _BOUNDARY.search(data)
+def split_message(data: bytes, searched: int) -> tuple[bytes, bytes] | None:
+    """Return the first message of `data` and the bytes after it, or None if the message is incomplete.
+
+    The first `searched` bytes are known to be an incomplete message, so only their end is searched again.
+    """
+    earliest_end = data.rfind(b"}", 0, max(0, searched - _MAX_HEAD))
+    boundary = _BOUNDARY.search(data, max(0, earliest_end))
     if boundary is not None:
         return data[: boundary.start() + 1], data[boundary.end() :]
     request = data.rstrip()
-    is_complete = request.endswith(b"}") and _BODY_STARTS in request
-    if is_complete or b"\n" in data:
+    has_body = _BODY_STARTS in data[:_MAX_HEAD]
+    is_complete = has_body and request.endswith(b"}")
+    is_garbage = not has_body and len(data) > _MAX_HEAD
+    if is_complete or is_garbage or b"\n" in data:
         return request, b""
     return None
 
@@ -85,6 +92,7 @@ class TextHandler:
         self._sink = sink
         self._request = b""  # the last message that was submitted and not answered `committed`
         self._message: RoundMessage | None = None
+        self._searched = 0  # the size of the incomplete message that the last call of `feed` has returned
         self.messages_added = 0
         self.overhead = 0
         self._owes_reply = False  # the client is waiting for the reply to that message
@@ -105,7 +113,8 @@ class TextHandler:
             if self._owes_reply:
                 return data
             data = data.lstrip()
-            parts = split_message(data)
+            parts = split_message(data, self._searched)
+            self._searched = len(data) if parts is None else 0
             if parts is None:
                 if len(data) > MAX_LINE:
                     self._refuse(ClientProtocolError("too_long", f"a message is longer than {MAX_LINE} bytes", close=True))
