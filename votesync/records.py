@@ -9,7 +9,7 @@ from node_runtime.protocol.blocks import CONTROL
 from node_runtime.protocol.messages import MAX_MESSAGE
 
 _CUT_MARKER = " … (cut) … "
-_JSON_STRING = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"')
+_JSON_STRING = re.compile(r'"[^"\\]*(?:\\.[^"\\]*)*"?')  # without the `?`, an open string takes quadratic time
 _LINE_END = re.compile(r"[\r\n][ \t\r\n]*")
 _SHORTEST_STRING = 128  # bytes; strings of a JSON record are not cut below this, so keys and short values stay whole
 

@@ -16,8 +16,8 @@ EXCERPT_LINES = 500  # lines that are kept of a long output: around its first un
 _GO_FATAL = "fatal error: (?:all goroutines|concurrent map|sync: |stack overflow|runtime: )"  # from its runtime
 # The line that names an error in Python, JavaScript, Java, Go and Rust.
 _ERROR = re.compile(
-    r'(?:Exception in thread ".*?" )?(?P<error>(?:[\w.]*(?:Error|Exception|\.timeout|\.gaierror)(?: \[\w+\])?(?::.*|$))'
-    rf"|panic: .*|{_GO_FATAL}.*|thread '.*' .*panicked at .*)"
+    r'(?:Exception in thread "(?>.*?" ))?(?P<error>(?:[\w.]*(?:Error|Exception|\.timeout|\.gaierror)(?: \[\w+\])?(?::.*|$))'
+    rf"|panic: .*|{_GO_FATAL}.*|thread '(?>.*?' ).*panicked at .*)"
 )
 _EXCEPTION = re.compile(r"(?P<error>[\w.<>]+(?:: .*|$))")  # the line that ends a Python traceback, whatever its class is called
 # What a runtime prints with an error that has ended a thread or a task. Other errors were handled, or have ended the node.
@@ -107,7 +107,8 @@ def _index_errors(lines: Sequence[str]) -> dict[int, PrintedError]:
             errors[index] = PrintedError(match["error"], _list_lines_around(lines, index), is_uncaught, has_top_frame)
             is_uncaught = False
         elif errors and _NODE_JS_EXIT.match(line):
-            errors[max(errors)] = replace(errors[max(errors)], is_uncaught=True)
+            last = next(reversed(errors))
+            errors[last] = replace(errors[last], is_uncaught=True)
         is_in_traceback = line.endswith(TRACEBACK) or (is_in_traceback and line.startswith(" "))
         has_top_frame = is_in_traceback and (has_top_frame or _TOP_FRAME.match(line) is not None)
     return errors

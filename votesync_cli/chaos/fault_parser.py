@@ -23,8 +23,8 @@ ROLES = (*SUGGESTED_ROLES, "holder")  # the old name of writer
 
 _RATE = re.compile(r"(\d+(?:\.\d+)?)([kmg])(?:bit|bps)?(?:/s)?\Z", re.IGNORECASE)
 _MEGABITS = {"k": 0.001, "m": 1.0, "g": 1000.0}
-_WITH_JITTER = re.compile(r"(.+?)(?:±|\+-|\+/-|~)(.+)\Z")
-_LINK = re.compile(r"(.+?)(<->|->|→|↔|:)(.+)\Z")
+_WITH_JITTER = re.compile(r"(.+?)(?:±|\+-|\+/-|~)(.+)", re.DOTALL)
+_LINK = re.compile(r"(.+?)(<->|->|→|↔|:)(.+)", re.DOTALL)
 
 Request = dict[str, Any]
 RoleResolver = Callable[[str], Sequence[int]]  # a role -> the nodes that have it now

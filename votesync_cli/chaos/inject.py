@@ -42,7 +42,7 @@ RuleTest = Callable[[FaultRule], bool]
 
 RESPONSE_TIMEOUT_S = 2.0  # seconds that a node may take to respond
 
-_NAME = re.compile(r"[Nn]ode \d+\b|[\w.-]*\w")  # within an argument such as `a,b->c`
+_NAME = re.compile(r"[Nn]ode \d+\b|(?<![.-])[\w.-]*\w")  # within an argument such as `a,b->c`
 
 
 @dataclass(frozen=True, slots=True)

@@ -305,9 +305,9 @@ class HistoryChecker:
         """Return where the next unreadable line has the time and then the text of a message. -1 means nowhere."""
         if start < 0 or not self._unreadable:
             return -1
-        pattern = re.compile(rb"(?<!\d)%d(?!\d).*%b" % (sent.time, re.escape(sent.text[:_MAX_QUOTED_CHARS])))
-        match = pattern.search(self._unreadable, start)
-        return match.end() if match else -1
+        # A line without the text matches too, so that it is not searched again wherever it repeats the time.
+        pattern = re.compile(rb"(?<!\d)%d(?!\d)(?:.*(%b)|.*)" % (sent.time, re.escape(sent.text[:_MAX_QUOTED_CHARS])))
+        return next((match.end() for match in pattern.finditer(self._unreadable, start) if match[1] is not None), -1)
 
     def _add_loss(self, history: SessionHistory, index: int, sent: MessageContent, substitute: _Substitute | None) -> None:
         if self._losses.count:  # only the first violation is shown

@@ -129,7 +129,7 @@ DAMAGES: tuple[TrialDamage[bytes, re.Match[bytes]], ...] = (
     TrialDamage(
         "a block is invented",
         ("no-invention", "majority", "agreement"),
-        lambda data, pair: _insert(data, pair.end(1), re.sub(rb"message: .*\n\Z", b"message: 999999\n", pair[1])),
+        lambda data, pair: _insert(data, pair.end(1), re.sub(rb"message: .*", b"message: 999999", pair[1])),
     ),
     TrialDamage("the file ends in the middle of a line", ("complete",), lambda data, pair: data[:-9]),
     TrialDamage("the last separator is missing", ("complete",), lambda data, pair: data[: -len(SEPARATOR)]),

@@ -36,7 +36,7 @@ _PROJECT = re.compile(r"[a-z0-9][a-z0-9_-]*\Z")
 _NODE_SERVICE = re.compile(r"cluster_sync_([0-9]{1,9})\Z")
 _NODE_NUMBER = re.compile(r"[0-9]{1,9}\Z")
 _ADDRESS = re.compile(r"\d{1,3}(\.\d{1,3}){3}\Z")
-_VARIABLE = re.compile(r"[A-Z]+(?:_[A-Z]+)+")  # the name of a node's variable, such as ELECTION_MIN_MS
+_VARIABLE = re.compile(r"\b[A-Z]+(?:_[A-Z]+)+")  # the name of a node's variable, such as ELECTION_MIN_MS
 _ASSIGNMENT = re.compile(r"[A-Za-z_][A-Za-z0-9_]*=")
 _IMAGE = re.compile(r"[A-Za-z0-9][A-Za-z0-9._/:@-]*\Z")
 

@@ -22,7 +22,7 @@ _TYPE_FIELD = re.compile(
     r"""["'](?:\w*(?:type|tipo)|kind|op|action|cmd|command|method|rpc)["']\s*:\s*["']?([^"',{}\[\]]+)""", re.IGNORECASE
 )
 _ONLY_KEY = re.compile(r"""\{\s*["'](\w+)["']\s*:\s*\{""")  # {"RequestVote": {…}}
-_HTTP_START = re.compile(r"([A-Z]+ [^\s?]+)\S* HTTP/1\.[01]\b|HTTP/1\.[01] (\d{3}[^\r\n]*)")
+_HTTP_START = re.compile(r"([A-Z]+ [^\s?]++)\S* HTTP/1\.[01]\b|HTTP/1\.[01] (\d{3}[^\r\n]*)")
 _XML_RPC_METHOD = re.compile(r"<methodName>([^<]+)<")
 _FIRST_STRING = re.compile(r"""(?:^\[|:)\s*["']([^"']+)""")
 

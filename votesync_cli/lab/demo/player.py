@@ -34,7 +34,7 @@ SLOW_SETTINGS = "--round-window 200 --election-min 1500 --election-max 2500"
 _COLOR = r"(?:\x1b\[[\d;]*m)*"
 # Lines that are hidden in a demo: suggestions for what to run next, the progress of `up` and `down`, and notes of `tail`.
 HIDDEN_LINES = re.compile(
-    rf"(?m)^{_COLOR}(Next:|  votesync |✓|Moved \S*\.votesync|The run was recorded"
+    rf"(?m)^{_COLOR}(Next:|  votesync |✓|(?>Moved \S*\.votesync)|The run was recorded"
     r"|All \d+ clients have finished|Nodes vote on each|Then one writer).*\n"
 )
 # A row of `verify` for a rule that has passed, with its further lines. Those of four rules are always shown.
@@ -259,7 +259,7 @@ def _command_failed_error(command: Command, code: int) -> CommandFailed:
 def format_command(command: str) -> list[str]:
     """Format a command after a prompt, wrapped with backslashes so that it can be pasted."""
     # No-break spaces keep quoted strings, and options with their values, on one line.
-    protected = re.sub(r'"[^"]*"|--\S+ [^-]', lambda part: part[0].replace(" ", "\xa0"), f"$ {command}")
+    protected = re.sub(r'"[^"]*"|(?<!\S)--\S+ [^-]', lambda part: part[0].replace(" ", "\xa0"), f"$ {command}")
     wrapped = textwrap.wrap(protected, WIDTH - 2, subsequent_indent="    ", break_long_words=False, break_on_hyphens=False)
     lines = [line.replace("\xa0", " ") for line in wrapped]
     return [f"{line} \\" for line in lines[:-1]] + lines[-1:]

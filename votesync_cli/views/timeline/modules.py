@@ -12,7 +12,7 @@ from collections.abc import Callable
 
 _IMPORT = re.compile(r'^import \{(\s*[\w$]+(?:,\s*[\w$]+)*,?\s*)\} from "(\.[^"]+)";$', re.MULTILINE)
 _EXPORT = re.compile(r"^export ((?:const|class|function|async function) ([\w$]+))", re.MULTILINE)
-_DOC_COMMENT = re.compile(r"^ */\*\*.*?\*/", re.MULTILINE | re.DOTALL)
+_DOC_COMMENT = re.compile(r"^ */\*\*.*?(?:\*/|\Z)", re.MULTILINE | re.DOTALL)
 
 
 def join_modules(entry: str, read_module: Callable[[str], str]) -> str:

@@ -41,7 +41,7 @@ _FIRST_WITH_STABLE_HASH = 2, 29, 7  # the oldest one that was tried; 2.26.1 has 
 _REPLACED_CONTAINER = re.compile(r"\bContainer (\S+) +(?:Recreate|Stopping|Removing)\b")
 _RECREATED_CONTAINER = re.compile(r"\bContainer (\S+) +Recreate\b")
 _REPLACED_NETWORK = re.compile(r"\bNetwork (\S+) +Remov")
-_JSON_OBJECT = re.compile(r"^\{$.*^\}", re.MULTILINE | re.DOTALL)  # between the warnings
+_JSON_OBJECT = re.compile(r"^\{$(?:\n(?![{}]).*)*+\n\}", re.MULTILINE)  # between the warnings
 
 
 class Forecast(NamedTuple):

@@ -78,7 +78,7 @@ def _is_python_buffered(config: Mapping[str, Any]) -> bool:
     command = " ".join([*(config.get("Entrypoint") or ()), *(config.get("Cmd") or ())])
     is_turned_off = any(re.search(r"PYTHONUNBUFFERED=.", text) for text in (command, *(config.get("Env") or ())))
     is_python = re.search(r"\bpython[\d.]*\s|\.py\b", command)
-    return bool(is_python) and not (is_turned_off or config.get("Tty") or re.search(r"\s-[A-Za-z]*u[A-Za-z]*\s", command))
+    return bool(is_python) and not (is_turned_off or config.get("Tty") or re.search(r"\s-[A-Za-tv-z]*u[A-Za-z]*\s", command))
 
 
 def _was_created_for(network: str, network_mode: str | None, connected: Mapping[str, Mapping[str, Any]]) -> bool:

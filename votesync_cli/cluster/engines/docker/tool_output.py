@@ -17,7 +17,7 @@ from votesync_cli.progress import print_progress
 CONTROL_CODES = re.compile(r"\x1b\[[\d;]*m|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 _WARNING = re.compile(r'time="[^"]*" level=warning msg="((?:[^"\\]|\\.)*)"|WARN\[\d+\] (.*)')
 # Lines that say nothing about a failure: Compose's progress, and the link that Docker Desktop adds to a build.
-_ROUTINE = re.compile(r"\s*(?:(?:Container|Network|Volume|Image) \S+ +\w+|View build details: .*)?\s*")
+_ROUTINE = re.compile(r"\s*+(?:(?:Container|Network|Volume|Image) \S+ +\w+|View build details: .*+)?\s*")
 _SHOWN_LINES = 20  # how much of the output of a failure is shown
 _END_SECONDS = 5.0  # for a program to end after it was told to
 

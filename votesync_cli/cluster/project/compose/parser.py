@@ -18,7 +18,7 @@ from typing import Any, NoReturn, TypeVar
 
 from votesync_cli.cluster.project.compose import merging
 from votesync_cli.cluster.project.compose.document import ComposeDocument, advise_to_flatten
-from votesync_cli.cluster.project.compose.limits import MAX_PORTS
+from votesync_cli.cluster.project.compose.limits import MAX_COMMAND_CHARACTERS, MAX_PORTS
 from votesync_cli.cluster.project.compose.ports import parse_ports
 from votesync_cli.cluster.project.compose.scalars import format_scalar
 from votesync_cli.cluster.project.compose.sources import read_env_file
@@ -86,6 +86,8 @@ def shell_operator(command: Any) -> str:
 def _parse_command(value: Any) -> tuple[str, ...]:
     if not isinstance(value, str):
         return _parse_strings(value)
+    if len(value) > MAX_COMMAND_CHARACTERS:
+        raise ValueError(f"a list, or at most {MAX_COMMAND_CHARACTERS:,} characters")
     try:
         return tuple(shlex.split(value))
     except ValueError as error:

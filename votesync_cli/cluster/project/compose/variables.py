@@ -14,7 +14,7 @@ _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _BRACE = re.compile(r"[{}]")
 _OPERATOR = re.compile(r":?[-+?]")
 _BLANK = " \t\v\f\r\x85\xa0"  # whitespace other than a line break
-_KEY = re.compile(rf"(?:export[{_BLANK}]+)?([\w.\-\[\]{_BLANK}]*)([=:\n]|\Z)")
+_KEY = re.compile(rf"(?:export[{_BLANK}]++)?([\w.\-\[\]{_BLANK}]*)([=:\n]|\Z)")
 _GAP = re.compile(r"(?:\s|#.*)*+(?=.)")  # empty lines and comments before a statement
 _INVALID_LINE_HINT = "docker compose cannot read that line either."
 _ESCAPED = re.compile(r"\\(?:([abfnrtv$\"\\])|0([0-7]{1,3}))")

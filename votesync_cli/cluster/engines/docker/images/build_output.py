@@ -26,11 +26,14 @@ _LAYER = re.compile(r"^(?: --->|-->) ([0-9a-f]{11,64})$", re.MULTILINE)
 _CACHED = re.compile(r"^(?: --->|-->) Using cache", re.MULTILINE)
 _QUOTED_STEP = re.compile(r"""\A(?:The command '.*' (?=returned a)|(?:error )?building at STEP ".*?": )""", re.DOTALL)
 _EXIT_CODE = re.compile(r"(?:returned a non-zero code:|exit code:|while running runtime: exit status) (\d+)\Z")
-_MISSING_FILE = re.compile(r'stat (.+): file does not exist|copier: stat: "/(.+)": no such file|"/(.+)": not found')
+_MISSING_FILE = re.compile(
+    r'^(?>.*?stat )(.+): file does not exist|^(?>.*?copier: stat: "/)(.+)": no such file|^(?>.*?"/)(.+)": not found',
+    re.MULTILINE,
+)
 _NO_SHELL = re.compile(r'exec: "/bin/sh"|/bin/sh: (?:stat|no such)|find user root|`/bin/sh` not found|up user "root"')
-_BUILDKIT_STEP = re.compile(r"#\d+ \[[^]\n]*?(\d+)/(\d+)\] (\S.*)")
-_FAILED_BUILDKIT_STEP = re.compile(r"^ > \[[^]\n]*?(\d+)/(\d+)\] (?!FROM )(.+):$", re.MULTILINE)
-_BUILDKIT_PREFIX = re.compile(r'.*failed to solve: (?:process ".*" did not complete successfully: )?')
+_BUILDKIT_STEP = re.compile(r"#\d+ \[[^]\n]*?(?<!\d)(\d+)/(\d+)\] (\S.*)")
+_FAILED_BUILDKIT_STEP = re.compile(r"^ > \[[^]\n]*?(?<!\d)(\d+)/(\d+)\] (?!FROM )(.+):$", re.MULTILINE)
+_BUILDKIT_PREFIX = re.compile(r'\A.*failed to solve: (?:process ".*" did not complete successfully: )?')
 _DUMPED_STEP = re.compile(r" &imagebuilder\.Step\{.*")  # Podman's record of an instruction that it does not know
 # How the engine's classic builder, the only one that the SDK can use, fails on the newer syntax of Dockerfiles.
 _BUILDKIT_ERROR = re.compile(r"requires BuildKit|unknown flag: |failed to parse platform", re.IGNORECASE)

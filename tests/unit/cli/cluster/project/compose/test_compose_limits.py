@@ -38,6 +38,7 @@ TOO_MUCH = {
     "nested defaults": (value("'" + "${V:-" * 5000 + "}" * 5000 + "'"), "variables are nested more than 50 levels"),
     "a large file": (whole(NODE + "#" * limits.MAX_FILE_BYTES), "compose.yml:1: the file is larger than 2 MiB"),
     "a large .env": (value("1", env="#" * (limits.MAX_FILE_BYTES + 1)), ".env:1: the file is larger than 2 MiB"),
+    "a long command": (whole(NODE.replace("[a]", LONG * 2)), "at most 131,072 characters"),
     "a wide range of ports": (keys("ports: ['1-65535']"), "at most 1000 ports"),
     "many ranges of ports": (keys("ports: ['1-1000', '1001-2000']"), "more than 1000 ports"),
 }
