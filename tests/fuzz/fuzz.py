@@ -6,6 +6,7 @@ An input that breaks a target is saved in `.fuzz/<target>/` and is run first the
 from __future__ import annotations
 
 import argparse
+import functools
 import os
 import subprocess
 import sys
@@ -20,13 +21,13 @@ def fuzz_target(name: str, seconds: float) -> None:
     import atheris
 
     with atheris.instrument_imports(include=["node_runtime", "votesync_cli"]):
-        from tests.fuzz.targets import SEEDS, TARGETS
+        from tests.fuzz.targets import SEEDS, run_target
     corpus = CORPUS_DIR / name
     corpus.mkdir(parents=True, exist_ok=True)
     for number, seed in enumerate(SEEDS.get(name, [])):
         (corpus / f"seed-{number}").write_bytes(seed)
     limits = [f"-max_total_time={seconds:.0f}", "-max_len=4096", "-rss_limit_mb=1024", "-timeout=10", "-print_final_stats=1"]
-    atheris.Setup([sys.argv[0], *limits, f"-artifact_prefix={corpus}/crash-", str(corpus)], TARGETS[name])
+    atheris.Setup([sys.argv[0], *limits, f"-artifact_prefix={corpus}/crash-", str(corpus)], functools.partial(run_target, name))
     atheris.Fuzz()
 
 

@@ -16,6 +16,7 @@ from node_runtime.client.history import read_progress
 from node_runtime.errors import JournalError, PeerProtocolError
 from node_runtime.net import admin_client
 from node_runtime.net.admin import AdminServer
+from node_runtime.net.clients.http import HttpHandler
 from node_runtime.net.clients.json_protocol import JsonHandler
 from node_runtime.net.clients.text_protocol import PREFIX, TextHandler
 from node_runtime.net.faults.rules import FaultController, LinkFaults
@@ -27,6 +28,7 @@ from node_runtime.protocol.config import NodeConfig
 from node_runtime.protocol.messages import GENESIS, Policy, RoundMessage
 from tests.support.disks import SimulatedDiskFixture, make_rounds, open_journal, write_journal
 from tests.support.formats import decode_frame, messages_of
+from tests.support.growth import limit_processor_time
 from votesync_cli.chaos.fault_parser import parse_fault
 from votesync_cli.errors import UsageError
 from votesync_cli.verify.reader import BlockBatch, FileEnd, read_blocks
@@ -160,6 +162,19 @@ def text(data: bytes) -> None:
         decided = len(node.submitted)
 
 
+def http(data: bytes) -> None:
+    """Feed the bytes in chunks to the HTTP protocol, without the token that it requires."""
+    node = FakeNode()
+    handler = HttpHandler(node, node, "token")
+    rest = b""
+    for chunk in _chunks(data):
+        if not node.replies:
+            rest = handler.feed(rest + chunk)
+    if not node.replies:
+        handler.feed_eof(rest)
+    assert all(reply.startswith("HTTP/1.1 4") for reply in node.replies)
+
+
 def record(data: bytes) -> None:
     """Parse the bytes as a body, and round-trip them as a message's text."""
     body = data.decode(errors="surrogateescape")
@@ -261,6 +276,12 @@ def words(data: bytes) -> None:
         admin_client._parse_request(arguments)
 
 
+def run_target(name: str, data: bytes) -> None:
+    """Give one input to a target, which may use one second of processor time for it."""
+    with limit_processor_time(1):
+        TARGETS[name](data)
+
+
 def _chunks(data: bytes) -> list[bytes]:
     """Split the bytes into chunks whose size the first byte chooses."""
     size = (data[0] % 64) + 1 if data else 1
@@ -269,7 +290,7 @@ def _chunks(data: bytes) -> list[bytes]:
 
 TARGETS: dict[str, Callable[[bytes], None]] = {
     target.__name__.strip("_"): target
-    for target in (frame, round_, native, text, record, journal, checkpoint, shared_file, evidence, admin, words)
+    for target in (frame, round_, native, text, http, record, journal, checkpoint, shared_file, evidence, admin, words)
 }
 SEEDS: dict[str, list[bytes]] = {
     "native": [
@@ -280,6 +301,7 @@ SEEDS: dict[str, list[bytes]] = {
         b'{"op":"status"}\n',
     ],
     "text": [b"id{2}/timestamp{1.5}/message{x}"],
+    "http": [b"GET http://a/metrics?b HTTP/1.1\r\nAuthorization: Bearer c\r\nAccept: text/plain;q=1\r\n\r\n"],
     "shared_file": [b"Container 2 \nMensagem: client 2 time: 1 - message: 3\n" + b"#" * 56 + b"\n"],
     "evidence": [b'{"ts":1.0,"mono":1,"node":0,"event":"start","term":1,"nodes":3}\n'],
     "admin": [b'{"op":"fault","kind":"cut","from":[0],"to":[1],"for_ms":5}', b'{"op":"heal"}'],

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from tests.fuzz.targets import SEEDS, TARGETS
+from tests.fuzz.targets import SEEDS, TARGETS, run_target
 
 WORDS = [
     *(
@@ -30,7 +30,7 @@ WORDS = [
 @given(data=st.binary(max_size=300) | st.lists(st.sampled_from(WORDS), max_size=16).map(b"".join))
 @settings(max_examples=60, deadline=None)
 def test_no_input_breaks_a_decoder(name, data):
-    TARGETS[name](data)
+    run_target(name, data)
 
 
 @pytest.mark.parametrize("name", list(SEEDS))
@@ -41,4 +41,4 @@ def test_no_corrupted_input_breaks_a_decoder(name, edits):
         data = bytearray(seed)
         for place, value in edits:
             data[place % len(data)] = value
-        TARGETS[name](bytes(data))
+        run_target(name, bytes(data))
