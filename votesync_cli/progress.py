@@ -135,8 +135,10 @@ def is_progress_on_terminal() -> bool:
 def show_status_line(text: str) -> None:
     """On a terminal, show a line that the next one replaces. An empty text erases it."""
     if is_progress_on_terminal():
+        from rich.cells import set_cell_size  # only now, so that commands start quickly
+
         width = (os.get_terminal_size(sys.stderr.fileno()).columns or 80) - 1
-        _write(f"\r{escape_codes(text)[:width]:<{width}}\r")
+        _write(f"\r{set_cell_size(escape_codes(text), width)}\r")
 
 
 def track_progress(items: Sequence[T], label: str, clock: Callable[[], float] = time.monotonic) -> Iterator[T]:

@@ -10,6 +10,7 @@ from importlib import import_module
 from itertools import zip_longest
 from typing import Any, Literal, TextIO
 
+from rich.cells import cell_len
 from rich.console import Console
 from rich.table import Table as RichTable
 from rich.text import Text
@@ -71,7 +72,7 @@ def render_page_text(page: Iterable[PagePart], width: int = UNLIMITED_WIDTH) -> 
 
 
 def _column_widths(table: Table) -> list[int]:
-    return [max(map(len, column)) for column in zip(table.columns, *table.rows, strict=True)]
+    return [max(map(cell_len, column)) for column in zip(table.columns, *table.rows, strict=True)]
 
 
 def _fits(table: Table, width: int) -> bool:

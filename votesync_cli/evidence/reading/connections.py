@@ -132,23 +132,26 @@ def _name(networks: Sequence[ServiceNetwork], singular: str, plural_form: str) -
 def build_service_table(
     networks: Sequence[ServiceNetwork], last_lines: Mapping[str, str], width: int, *, has_obstacle: bool = False
 ) -> ServiceTable:
-    """Return one line of at most `width` characters for each service, without the empty columns.
+    """Return one line of at most `width` columns for each service, without the empty columns.
 
     The counts and the ports make room for the last lines, unless the run `has_obstacle` in its connections.
     """
+    from rich.cells import cell_len, chop_cells  # only now, so that commands start quickly
+
     rows = [_make_row(each, last_lines.get(each.service.service, "-")) for each in networks]
     columns = [name for name in _COLUMNS if any(row[name] != "-" for row in rows)]
     optional: list[Sequence[str]] = [] if has_obstacle else [_COUNTS, ["ports"]]
     if all(row["state"] == "running" for row in rows):
         optional.insert(0, ["state"])
     for names in optional:
-        if max(map(len, align_table(_select_columns(rows, columns)))) > width:
+        if max(map(cell_len, align_table(_select_columns(rows, columns)))) > width:
             columns = [name for name in columns if name not in names]
     room = max(_MIN_LINE_WIDTH, width - align_table(_select_columns(rows, columns))[0].find("LAST LINE"))
     half = (room - 1) // 2
     for row in rows:
-        if len(line := row["last line"]) > room:
-            row["last line"] = f"{line[:half]}…{line[-half:]}"
+        if cell_len(line := row["last line"]) > room:
+            end = chop_cells(line[::-1], half)[0][::-1]
+            row["last line"] = f"{chop_cells(line, half)[0]}…{end}"
     legend = ""
     if "tried" in columns:
         legend = "The numbers count TCP connections."

@@ -98,3 +98,8 @@ def test_symbols_become_speakable_words(written, read):
 )
 def test_a_list_of_many_nodes_is_shortened(nodes, phrase):
     assert format_list(nodes) == phrase
+
+
+def test_a_table_that_is_too_wide_in_chinese_loses_no_text():
+    table = Table(("student", "result"), (("王" * 20, "PASS"),))
+    assert render_page_text([table], 40).split() == ["STUDENT", "王" * 20, "RESULT", "PASS"]

@@ -60,6 +60,11 @@ def test_the_table_has_what_is_known_and_fits():
     assert str(build_service_table(networks[1:], {}, 80)) == "SERVICE  STATE\nclient0  running"
 
 
+def test_a_last_line_in_chinese_is_shortened_by_its_columns():
+    table = build_service_table([ServiceNetwork(REFUSED.service)], {"client0": "开" * 15 + "关" * 15}, 50)
+    assert table.rows.rows == (("client0", "开" * 10 + "…" + "关" * 10),)
+
+
 @pytest.mark.parametrize(
     ("has_obstacle", "row"),
     [
