@@ -23,9 +23,11 @@ def main(argv: list[str]) -> int:
     command = argv[0] if argv else ""
     arguments = argv[1:]
     if command != "ctl":  # a health check has to start quickly
+        from node_runtime.permissions import adopt_umask
         from node_runtime.platform import raise_open_file_limit
 
         raise_open_file_limit()  # Docker Engine 29 starts containers with a limit of 1,024
+        adopt_umask([os.environ.get("SHARED_DIR") or "/shared", os.environ.get("DATA_DIR") or "/data"])
         _configure_logging()
     if command == "node" and not arguments:
         from node_runtime import daemon

@@ -9,12 +9,13 @@ from __future__ import annotations
 
 import contextlib
 import os
-import stat
 import sys
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 from node_runtime.file_system import ignore_refusal
+from node_runtime.permissions import make_private
 from node_runtime.protocol.layout import MARKER_DIR, SHARED_DIR_NAME, STATE_DIR_NAME
 from node_runtime.state_paths import StatePaths, name_old_directory
 
@@ -25,10 +26,9 @@ PROJECT_DIR = f"{SETUP_DIR}/project"  # where the project's directory is mounted
 _OUTPUT_PATTERNS = ("output.txt", "history", MARKER_DIR, "node_[0-9]*")  # what a cluster writes to `shared_data`
 _CAPABILITY_VERSION = 0x20080522  # of capset(2)
 _ALL_IDS = 2**32 - 1  # how many user IDs a container has that does not remap them
-_OPEN_MODE = 0o777
 _UNMAPPED_OWNER = (
     "votesync: The owner of the project has no user ID in this container, as with userns-remap, so it cannot write there. "
-    "Add `userns_mode: host` to `x-service` in the compose file, or start the cluster with `votesync up`."
+    "Add `userns_mode: host` to `x-service` in the compose file, and run `docker compose up` again."
 )
 
 
@@ -39,14 +39,14 @@ def main(command: list[str]) -> None:
     mounts = [Path("/shared"), data_dir]
     try:
         if _is_owner_unmapped(project):
-            _open_directories(project, mounts)
             sys.exit(_UNMAPPED_OWNER)
         if os.path.exists(project / "node_runtime"):
             give_directories_to_owner(project, mounts)
             if data_dir.is_dir():
                 prepare_first_start(project, data_dir)
                 _warn_of_other_source(project)
-        become_owner()
+        with _protect_state_dir(project):
+            become_owner()
         os.execvp(command[0], command)
     except OSError as error:
         sys.exit(f"votesync: cannot start {command[0]} as the owner of the project: {error}.")
@@ -112,29 +112,20 @@ def become_owner() -> None:
 def give_directories_to_owner(project: Path, mounts: list[Path]) -> None:
     """Change the owner of the directories that Docker has created."""
     for path in _list_created_directories(project, mounts):
-        with ignore_refusal():
-            _close_directory(path)
         _give_to_owner(project, path)
 
 
-def _open_directories(project: Path, mounts: list[Path]) -> None:
-    """Let everybody write to the directories that Docker has created. The owner could neither use nor delete them otherwise."""
-    with ignore_refusal():
-        for path in _list_created_directories(project, mounts):
-            path.chmod(_OPEN_MODE)
-
-
-def _close_directory(path: Path) -> None:
-    """Undo `_open_directories`. Only the remapped root, to whom such a directory belongs, may change its mode."""
-    status = path.stat()
-    if status.st_uid == 0 or stat.S_IMODE(status.st_mode) != _OPEN_MODE:
+@contextlib.contextmanager
+def _protect_state_dir(project: Path) -> Iterator[None]:
+    """Make `.votesync` private after the block has switched to its owner, who may do that but cannot enter SETUP_DIR."""
+    if not os.path.isdir(project / STATE_DIR_NAME) or os.path.islink(project / STATE_DIR_NAME):
+        yield
         return
-    descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW)  # that user cannot enter SETUP_DIR
+    descriptor = os.open(project / STATE_DIR_NAME, os.O_RDONLY)
     try:
-        os.seteuid(status.st_uid)
-        os.fchmod(descriptor, 0o755)
+        yield
+        make_private(descriptor)
     finally:
-        os.seteuid(0)
         os.close(descriptor)
 
 

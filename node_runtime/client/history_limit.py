@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from node_runtime import platform
+from node_runtime.permissions import limit_permissions
 
 MAX_BYTES = 256 * 1024 * 1024  # about a million messages
 
@@ -32,6 +33,7 @@ def trim_history(path: Path, session: str) -> None:
         stream.seek(offset)
         try:
             with temporary_path.open("wb") as output:
+                limit_permissions(temporary_path, path)
                 output.write(json.dumps(begin, separators=(",", ":")).encode() + b"\n")
                 shutil.copyfileobj(stream, output)
                 output.flush()

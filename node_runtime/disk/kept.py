@@ -6,6 +6,7 @@ A node cannot tell damage from a message that the journals have lost, for exampl
 from __future__ import annotations
 
 import hashlib
+import os
 from collections.abc import Iterable
 
 from node_runtime.disk.storage import Storage, open_file, write_all
@@ -24,17 +25,19 @@ def is_lost_by_writing(actual: bytes, expected: bytes) -> bool:
     return False
 
 
-def keep_bytes(storage: Storage, directory: str, start: int, chunks: Iterable[bytes]) -> str:
-    """Durably store the bytes that the file has from `start` on, and return the name of the new file.
+def keep_bytes(storage: Storage, path: str, start: int, chunks: Iterable[bytes]) -> str:
+    """Durably store the bytes that the file `path` has from `start` on, and return the name of the new file beside it.
 
     The name follows from the offset and the content, so repeating this after a crash adds no second file.
 
     Raises: OSError.
     """
+    directory = os.path.dirname(path)
     draft = f"{directory}/.{KEPT_PREFIX}{start}.tmp"
     hasher = hashlib.sha256()
     size = 0
     with open_file(storage, draft, create=True) as handle:
+        storage.limit_permissions(draft, path)
         for chunk in chunks:
             write_all(storage, handle, chunk, size)
             hasher.update(chunk)

@@ -239,7 +239,7 @@ class SharedFile:
         return offset + (len(following) if boundary is None else boundary.start() + 1)
 
     def _keep(self, start: int, end: int) -> None:
-        self.on_kept(keep_bytes(self._storage, self._directory, start, self._read_chunks(start, end)), start, end)
+        self.on_kept(keep_bytes(self._storage, self.path, start, self._read_chunks(start, end)), start, end)
 
     def _read_chunks(self, start: int, end: int) -> Iterator[bytes]:
         for offset in range(start, end, _READ_BYTES):

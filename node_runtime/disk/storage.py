@@ -13,7 +13,7 @@ from errno import EIO, ENOENT, ENOSPC
 from functools import partial
 from typing import Any, NamedTuple, Protocol
 
-from node_runtime import platform
+from node_runtime import permissions, platform
 from node_runtime.errors import DiskError, JournalGone
 
 Buffer = bytes | bytearray | memoryview
@@ -83,6 +83,9 @@ class Storage(Protocol):
     def fsync_dir(self, path: str) -> None:
         """Flush the entries of a directory to disk (invariant 26)."""
 
+    def limit_permissions(self, copy: str, original: str) -> None:
+        """Take from the other users of a copy what they may not do with the original."""
+
     def lock(self, handle: int) -> bool:
         """Lock a file exclusively without waiting. Return False if another process holds the lock."""
 
@@ -94,7 +97,7 @@ class OsStorage:
     """The real disk: thin wrappers around `os` functions."""
 
     def open(self, path: str, *, create: bool = False) -> int:
-        """Open a file for reading and writing. A new file gets mode 0644."""
+        """Open a file for reading and writing. A new file gets mode 0644, less the umask."""
         flags = os.O_RDWR | platform.O_BINARY
         if create:
             flags |= os.O_CREAT
@@ -106,6 +109,7 @@ class OsStorage:
     truncate = staticmethod(os.ftruncate)
     rename = staticmethod(os.replace)
     unlink = staticmethod(os.unlink)
+    limit_permissions = staticmethod(permissions.limit_permissions)
     fdatasync = staticmethod(platform.sync_data)
     allocate = staticmethod(platform.preallocate)  # so that ENOSPC is raised here and not in the middle of a frame
 

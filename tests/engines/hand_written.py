@@ -297,6 +297,29 @@ def test_an_image_that_exists_needs_neither_its_registry_nor_the_build_of_anothe
     assert sorted(path.name for path in project.output.parent.glob("hook-*")) == ["hook-0", "hook-1"]
 
 
+def test_the_user_of_an_image_can_write_to_a_new_mount_and_nobody_else(project):
+    steps = "RUN echo app:x:4321:4321::/:/bin/sh >> /etc/passwd\nUSER app\n"
+    node = {"build": ".", "init": True, "command": "sh -c 'echo visit >> /data/log; sleep 600'", "volumes": ["./data:/data"]}
+    files = {
+        "compose.yml": json.dumps({"services": {"a": node, "b": node}}),
+        "Dockerfile": f"FROM {project.variables['VOTESYNC_BASE_IMAGE']}\n{steps}",
+        ".env": "VOTESYNC_OUTPUT=data/log\n",
+    }
+    for file, text in files.items():
+        (project.directory / file).write_text(text, "utf-8")
+    started = project.cli(*UP)
+    if ENGINE in {"rootless", "podman"}:
+        assert 'add `user: "0:0"`' in started.stderr
+        (project.directory / "compose.override.yml").write_text("services: {a: {user: '0:0'}, b: {user: '0:0'}}", "utf-8")
+        project.cli(*UP)
+    log = project.directory / "data/log"
+    until(lambda: log.exists() and log.read_text("utf-8") == "visit\n" * 2, "both nodes write")
+    project.assert_nobody_else_can_write()
+    project.cli(*UP, "--fresh")
+    until(lambda: log.read_text("utf-8") == "visit\n" * 2, "both nodes write to the new file")
+    project.assert_nobody_else_can_write()
+
+
 @on_docker
 def test_a_file_without_peers_starts_after_its_dependency_and_keeps_its_files(project):
     write_listeners(project)

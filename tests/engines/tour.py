@@ -66,6 +66,9 @@ class Project(Cluster):
         others = {path: path.lstat().st_uid for path in self.directory.rglob("*") if path.lstat().st_uid != os.getuid()}
         assert others == {}
 
+    def assert_nobody_else_can_write(self):
+        assert [path for path in self.directory.rglob("*") if path.stat().st_mode & stat.S_IWOTH] == []
+
 
 @pytest.fixture
 def project(base_image, tmp_path):
@@ -153,10 +156,11 @@ def test_compose_and_votesync_take_turns_on_a_standalone_project(project):
         project.compose("up", "--build", "--detach")
         until(lambda: project.compose("logs").count("userns_mode: host") == 3, "each node names the setting")
         project.compose("down")
-        assert all(os.access(path, os.W_OK) for path in project.directory.rglob("*")), "the user can delete everything"
+        project.assert_nobody_else_can_write()
         project.edit("compose.yml", "x-service: &service\n", "x-service: &service\n  userns_mode: host\n")
 
     project.compose("up", "--build", "--detach")
+    until(lambda: (project.directory / ".votesync").stat().st_mode & 0o777 == 0o700, "a node makes .votesync private")
     assert project.find_recreated(project.cli, *UP) == set()
     project.cli("send", "from the first image", "--timeout", "180")
 
@@ -181,7 +185,7 @@ def test_compose_and_votesync_take_turns_on_a_standalone_project(project):
     project.cli("down")
     assert containers("lab") == networks("lab") == []
     project.assert_files_are_the_users()
-    assert [path for path in project.directory.rglob("*") if path.is_dir() and path.stat().st_mode & stat.S_IWOTH] == []
+    project.assert_nobody_else_can_write()
 
 
 @mark_long_unless("docker", "userns", "podman")  # one for each image store

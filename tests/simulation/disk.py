@@ -372,6 +372,9 @@ class SimStorage:
         file.locked_by = self
         return True
 
+    def limit_permissions(self, copy: str, original: str) -> None:
+        """Do nothing, since a simulated disk has one user."""
+
     def random_id(self) -> bytes:
         """Return 16 bytes from the disk's random generator."""
         return self._disk.rng.randbytes(16)

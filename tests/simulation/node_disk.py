@@ -222,6 +222,9 @@ class NodeDisk:
             self._watcher.slow(self._node)
         self._call_on_path("fsync_dir", path)
 
+    def limit_permissions(self, copy: str, original: str) -> None:
+        """Do nothing, since a simulated disk has one user."""
+
     def random_id(self) -> bytes:
         """Return 16 random bytes."""
         stage = self._begin_call("nonce")

@@ -28,12 +28,13 @@ from typing import Any, Literal, Unpack
 
 from node_runtime import platform
 from node_runtime.errors import ConfigError
+from node_runtime.permissions import make_private
 from node_runtime.protocol.config import Address, LoadConfig, order_nodes_for_client
 from votesync_cli.advice import ProjectFlags, advise_for, format_command_line, quote_word
 from votesync_cli.chaos.inject import FaultDone
 from votesync_cli.cluster.engines.context import open_project, read_project, read_project_or_empty
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE
-from votesync_cli.cluster.project.project_files import HISTORY_DIR
+from votesync_cli.cluster.project.project_files import HISTORY_DIR, chown_to_invoking_user
 from votesync_cli.cluster.project.spec import project_name
 from votesync_cli.commands.options import ClusterOptions
 from votesync_cli.errors import UsageError, VotesyncError
@@ -189,6 +190,9 @@ class Cluster:
 
     def _prepare_directory(self) -> None:
         self.directory.mkdir(parents=True, exist_ok=True)
+        if self._is_temporary:  # every user can look into the directory above it
+            chown_to_invoking_user(self.directory)
+            make_private(self.directory)
 
     def _start_cluster(self, *, wait: bool = True) -> Said:
         is_new = self._guard is None

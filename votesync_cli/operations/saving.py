@@ -8,19 +8,22 @@ import shutil
 from collections.abc import Iterable
 from pathlib import Path
 
-from node_runtime.file_system import ignore_refusal, is_same_path
+from node_runtime.permissions import make_private
+from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.cluster.engines.docker.images.build_context import write_context
+from votesync_cli.cluster.project.new_mounts import create_mount
 from votesync_cli.cluster.project.ownership import record_owner, require_own_data
 from votesync_cli.cluster.project.project_files import (
-    chown_to_invoking_user,
+    HISTORY_DIR,
     ensure_state_dir,
     make_directory,
+    protect_state_dir,
     relative_to_cwd,
+    replace_atomically,
     service_user,
     translate_os_errors,
     write_file,
 )
-from votesync_cli.cluster.project.removal import create_empty_file
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.operations.draft import NOT_OURS, ComposeDraft
@@ -55,8 +58,8 @@ def write_compose_file(draft: ComposeDraft) -> None:
                 if backup.is_file() and not filecmp.cmp(backup, path, shallow=False):
                     older = backup.rename(draft.choose_older_backup())
                     print_progress(f"Renamed the earlier {backup.name} to {older.name}.")
-                shutil.copyfile(path, backup)
-                chown_to_invoking_user(backup)
+            with replace_atomically(backup, original=path) as copy:
+                shutil.copyfile(path, copy)
             print_progress(f"Kept the old file as {backup.name}.")
         write_file(path.resolve(), draft.text)  # resolved, so that a symlink is not replaced
         line = f"{'Wrote' if draft.author is None else 'Rewrote'} {path.name} ({plural(len(project.nodes), 'node')})."
@@ -100,26 +103,37 @@ def create_mounted_directories(project: ComposeProject, moved: Iterable[Path | N
     for service in project.services:
         for mount in service.volumes:
             if mount.source not in forbidden and not mount.source.exists():  # what exists may be a single file
-                is_file = project.declared_file is not None and is_same_path(mount.source, project.declared_file)
-                make_directory(project.output.parent if is_file else mount.source, service_user(service))
-                if project.declared_file:
-                    _prepare_new_mount(mount.source, project.declared_file)
+                create_mount(project, service, mount.source)
+    if project.nodes and _has_tls(project):
+        _protect_messages(project)
     record_owner(project)
+    protect_state_dir(project.state_dir)
 
 
-def _prepare_new_mount(source: Path, declared_file: Path) -> None:
-    """Let the nodes write the declared file through a new mount, whichever user their image names. Raises: EnvironmentFault."""
-    with translate_os_errors(source):
-        if is_same_path(source, declared_file):  # Docker would create a directory
-            create_empty_file(declared_file, 0o666)
-        elif is_same_path(source, declared_file.parent):
-            with ignore_refusal():
-                source.chmod(0o777)
+def _protect_messages(project: ComposeProject) -> None:
+    """Keep other users of this machine from reading without a token. Raises: EnvironmentFault.
+
+    The nodes make their new files as private as their data directories. Another directory than `shared_data` may hold
+    anything else too, so it keeps its mode.
+    """
+    history = project.shared_dir / HISTORY_DIR
+    paths = [history, *project.outputs.values(), *(node.data_dir for node in project.nodes if node.data_dir)]
+    if project.shared_dir == project.directory / SHARED_DIR_NAME:
+        paths.append(project.shared_dir)
+    elif os.access(project.shared_dir, os.W_OK):
+        make_directory(history, service_user(project.nodes[0]))
+    for path in paths:
+        with translate_os_errors(path):
+            make_private(path)
+
+
+def _has_tls(project: ComposeProject) -> bool:
+    return any(service.runs_votesync and "TLS_CA" in service.environment for service in project.services)
 
 
 def _make_certificates(project: ComposeProject) -> None:
     """Create the certificates that the project's services need."""
-    if any(service.runs_votesync and "TLS_CA" in service.environment for service in project.services):
+    if _has_tls(project):
         from votesync_cli.cluster.project.certificates import authority_of  # imported late: most clusters have no TLS
 
         authority = authority_of(project)

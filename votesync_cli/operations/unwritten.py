@@ -73,5 +73,5 @@ def _complete_output(project: ComposeProject, remains: Remains, size: int) -> No
 
 
 def _write_log(project: ComposeProject, remains: Remains, size: int, path: Path) -> None:
-    with replace_atomically(path) as draft, draft.open("wb") as stream:
+    with replace_atomically(path, original=project.output) as draft, draft.open("wb") as stream:
         Salvage(remains.survivors, remains.files, _FileWriter(stream, size)).run(remains.configs[project.nodes[0].id].policy)

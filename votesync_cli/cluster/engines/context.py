@@ -24,6 +24,7 @@ from votesync_cli.cluster.project.declared_file import recall_declared_file
 from votesync_cli.cluster.project.journal_place import Place, locate_journals
 from votesync_cli.cluster.project.loading import load_project
 from votesync_cli.cluster.project.ownership import require_own_state
+from votesync_cli.cluster.project.project_files import protect_state_dir
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
@@ -184,6 +185,7 @@ def open_engine(
     another directory's, unless the command `only_reads`, or `recovers` in the place of a replaceable cluster; EnvironmentFault.
     """
     require_own_state(project)
+    protect_state_dir(project.state_dir)
     if os.path.exists(project.paths.restore):
         raise CheckFailed(
             "This project is only partly restored.", "Run the same `restore` command again here, with its options."

@@ -13,6 +13,8 @@ from pathlib import Path
 
 from node_runtime import platform
 from node_runtime.file_system import find_relative_path, ignore_refusal, remove_tree
+from node_runtime.permissions import PRIVATE_DIRECTORY, PRIVATE_FILE, limit_permissions, make_private
+from node_runtime.protocol.layout import STATE_DIR_NAME
 from node_runtime.standalone import PROJECT_DIR, find_owner
 from votesync_cli import system
 from votesync_cli.cluster.project.needed_calls import explain_refusal
@@ -57,15 +59,18 @@ def chown_to_invoking_user(path: Path, owner: tuple[int, int] | None = None) -> 
 def make_directory(path: Path, owner: tuple[int, int] | None = None) -> None:
     """Create `path` and missing parents, owned by `owner` (default: the invoking user). Existing ones are not changed.
 
+    A new `.votesync` is private, whichever file in it is needed first.
+
     Raises: EnvironmentFault.
     """
     if broken := find_broken_link(path):
         raise EnvironmentFault(*describe_broken_link(broken))
     missing = list(itertools.takewhile(lambda directory: not directory.exists(), (path, *path.parents)))
     with translate_os_errors(path):
-        path.mkdir(parents=True, exist_ok=True)
-        for created in missing:
-            chown_to_invoking_user(created, owner)
+        for directory in reversed(missing):
+            directory.mkdir(PRIVATE_DIRECTORY if directory.name == STATE_DIR_NAME else 0o777, exist_ok=True)  # less the umask
+            chown_to_invoking_user(directory, owner)
+        path.mkdir(exist_ok=True)  # fails if it is a file
 
 
 def find_broken_link(path: Path) -> Path | None:
@@ -102,6 +107,18 @@ def ensure_state_dir(directory: Path) -> str:
     )
 
 
+def protect_state_dir(directory: Path) -> None:
+    """Make a project's `.votesync` private, and those of its parts that are links to another disk.
+
+    It has copies of the user's files. Docker, an earlier release or a copy of the project may have left it open. A link can
+    lead anywhere, so it is followed only to a directory with an owner record.
+    """
+    with suppress_and_log(OSError):  # it is missing, or on a read-only disk
+        for path in (directory, *filter(Path.is_symlink, directory.iterdir())):
+            if not path.is_symlink() or (path / OWNER_FILE).exists():
+                make_private(path)
+
+
 def relative_to_cwd(path: Path) -> Path:
     """Return a path relative to the current directory if it is below it, else unchanged."""
     return Path(find_relative_path(path, Path.cwd()) or path) if path.is_absolute() else path
@@ -129,8 +146,10 @@ def translate_os_errors(path: Path) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def replace_atomically(path: Path) -> Iterator[Path]:
+def replace_atomically(path: Path, *, original: Path | None = None, is_private: bool = False) -> Iterator[Path]:
     """Yield a temporary path to write to. If the block succeeds, that file replaces `path`, atomically and durably.
+
+    It is no more open than the file that it replaces, nor than the `original` from which its content comes.
 
     Raises: EnvironmentFault.
     """
@@ -138,8 +157,13 @@ def replace_atomically(path: Path) -> Iterator[Path]:
         raise EnvironmentFault(f"Cannot replace {path}, which is a device.", "Name a regular file.")
     make_directory(path.parent)
     temporary = path.with_name(f".{os.urandom(6).hex()}.new")
+    models = [model for model in (path, original) if model is not None and os.path.exists(model)]
     try:
         with translate_os_errors(path):
+            if models or is_private:
+                temporary.touch(PRIVATE_FILE if is_private else 0o666, exist_ok=False)  # less the umask
+            for model in models:
+                limit_permissions(temporary, model)
             yield temporary
             chown_to_invoking_user(temporary)
             system.sync_path(temporary)
@@ -219,11 +243,15 @@ def file_starts_with(path: Path, beginning: Path) -> bool:
 def complete_file(whole: Path, beginning: Path, owner: tuple[int, int] | None = None) -> None:
     """Append to the file `beginning` what it lacks of the file `whole`, durably and so that its readers continue.
 
+    If `beginning` is missing, it is no more open than `whole`.
+
     Raises: OSError, EnvironmentFault.
     """
     make_directory(beginning.parent, owner)
     is_new = not beginning.exists()
     with whole.open("rb") as source, beginning.open("ab") as target:
+        if is_new:
+            limit_permissions(beginning, whole)
         source.seek(target.tell())
         shutil.copyfileobj(source, target)
     if is_new:
@@ -240,12 +268,12 @@ def write_file(path: Path, text: str) -> None:
     write_chunks(path, [text])
 
 
-def write_chunks(path: Path, parts: Iterable[str]) -> None:
+def write_chunks(path: Path, parts: Iterable[str], *, is_private: bool = False) -> None:
     """Write a file atomically from chunks of text.
 
     Raises: EnvironmentFault.
     """
-    with replace_atomically(path) as temporary, temporary.open("w", encoding="utf-8", newline="\n") as file:
+    with replace_atomically(path, is_private=is_private) as draft, draft.open("w", encoding="utf-8", newline="\n") as file:
         file.writelines(parts)
 
 

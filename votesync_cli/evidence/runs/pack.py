@@ -14,9 +14,11 @@ import tarfile
 import tempfile
 import zlib
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
+from node_runtime.permissions import PRIVATE_FILE
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user
 from votesync_cli.errors import EnvironmentFault, UsageError
@@ -50,7 +52,7 @@ def archive_name(run: store.Run) -> str:
 
 
 def pack_run(run: store.Run, target: Path, *, force: bool) -> PackedArchive:
-    """Write the archive, whole or not at all.
+    """Write the archive, whole or not at all. It is private, like the run.
 
     Raises: UsageError if `target` exists, EnvironmentFault.
     """
@@ -61,7 +63,7 @@ def pack_run(run: store.Run, target: Path, *, force: bool) -> PackedArchive:
     run = unshare_files(run)  # a file that is hard-linked with a later run may have grown since
     temporary = target.with_name(f".{target.name}.{os.getpid()}.new")
     try:
-        with temporary.open("xb") as out:
+        with open(temporary, "xb", opener=partial(os.open, mode=PRIVATE_FILE)) as out:
             files, left_out = _write_archive(run, out)
         chown_to_invoking_user(temporary)
         sync_path(temporary)
@@ -93,7 +95,7 @@ def _write_archive(run: store.Run, out: BinaryIO) -> tuple[int, tuple[str, ...]]
             with store.open_no_follow(run.path / name) as stream:
                 entry = tarfile.TarInfo(f"{run.name}/{name}")
                 entry.size = os.fstat(stream.fileno()).st_size
-                entry.mode = 0o644
+                entry.mode = PRIVATE_FILE
                 tar.addfile(entry, stream)
             files += 1
     return files, tuple(left_out)

@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import IO
 
 from node_runtime.file_system import file_size, ignore_refusal, is_same_path, remove_tree
+from node_runtime.permissions import make_private
 from node_runtime.protocol.layout import STATE_DIR_NAME
 from node_runtime.recovery.saved_file import SavedFile
 from node_runtime.recovery.survivors import LOCAL_DISK
@@ -31,6 +32,7 @@ from votesync_cli.cluster.project import recovery
 from votesync_cli.cluster.project.journals import is_fresh
 from votesync_cli.cluster.project.project_files import (
     HISTORY_DIR,
+    chown_to_invoking_user,
     hold_lock,
     make_directory,
     remove_drafts,
@@ -82,6 +84,9 @@ def restore_backup(global_options: GlobalOptions, path: Path, file: IO[bytes]) -
             _require_space(directory, manifest)
         check_archive(reader, file)
         make_directory(staging)
+        # The archive is private, and does not say which directories have protected its files.
+        chown_to_invoking_user(directory)
+        make_private(directory)
         with hold_lock(staging / "lock", 0.0, "Another votesync is restoring a backup here"):
             _unpack(ArchiveReader(path, file), directory, staging)
             try:

@@ -16,6 +16,7 @@ from functools import partial
 from pathlib import Path
 
 from node_runtime.file_system import identify_path, is_same_path, remove_tree
+from node_runtime.permissions import limit_permissions
 from node_runtime.protocol.codec import MAX_FRAME
 from node_runtime.recovery.old_file import parse_messages
 from node_runtime.recovery.rebuild import NewNode, rebuild
@@ -203,6 +204,7 @@ def install_recovery(
         journals.mark_recovered(project, {} if plan.engine in selection.REMOTE_ENGINES else plan.identities)
         _install_journals(project, plan)
         for output in journals.find_outputs(project):
+            limit_permissions(staging.output, output)  # for the file that takes its place
             if not file_starts_with(staging.output, output) and not (is_resumed and _continues(output, staging.output)):
                 _move_output_aside(project, output, plan.stamp)
         for node_id, output in project.outputs.items():
@@ -311,5 +313,5 @@ def _install_histories(project: ComposeProject, plan: RecoveryPlan) -> None:
 
 def _copy_durably(source: Path, target: Path) -> None:
     """Copy a file, so that `target` is complete or unchanged."""
-    with replace_atomically(target) as draft:
+    with replace_atomically(target, original=source) as draft:
         shutil.copyfile(source, draft)

@@ -23,7 +23,8 @@ def prepare_file_rollback(draft: ComposeDraft, previous: ComposeProject) -> Call
     project = draft.project
     if not draft.needs_write or draft.old_text is None:
         return lambda is_fresh_start=False: None
-    contents = {path: _read_if_present(path) for path in (project.file.resolve(), draft.backup, draft.choose_older_backup())}
+    older_backup = draft.choose_older_backup()
+    contents = {path: _read_if_present(path) for path in (project.file.resolve(), draft.backup, older_backup)}
     had_journals = journals.initial_member_count(project.state_dir) is not None
 
     def restore_files(*, is_fresh_start: bool = False) -> None:
@@ -33,7 +34,7 @@ def prepare_file_rollback(draft: ComposeDraft, previous: ComposeProject) -> Call
             print_progress(f"Kept the new {project.file.name}, because journals were begun for its number of nodes.")
             return
         for path, content in contents.items():
-            _restore_file(path, content)
+            _restore_file(path, content, older_backup if path == draft.backup else None)
         if has_journals:
             journals.record_member_count(previous)
         print_progress(f"Restored the previous {previous.file.name}. To try again, repeat the options.")
@@ -46,11 +47,11 @@ def _read_if_present(path: Path) -> bytes | None:
         return path.read_bytes() if path.is_file() else None
 
 
-def _restore_file(path: Path, content: bytes | None) -> None:
-    """Give a file its old content, or delete it if it did not exist."""
+def _restore_file(path: Path, content: bytes | None, renamed: Path | None) -> None:
+    """Give a file its old content, which may have been `renamed`, or delete it if it did not exist."""
     if content is None:
         with translate_os_errors(path):
             path.unlink(missing_ok=True)
     elif content != _read_if_present(path):
-        with replace_atomically(path) as temporary:
+        with replace_atomically(path, original=renamed) as temporary:
             temporary.write_bytes(content)

@@ -116,10 +116,10 @@ def render_page_data(data: Mapping[str, Any]) -> str:
 
 
 def save_page(path: Path, parts: Iterable[str]) -> None:
-    """Write a file, and report its path and size."""
+    """Write a file, and report its path and size. It is private, like the logs and the runs that it shows."""
     if os.path.exists(path) and path.is_char_device():  # such as /dev/null
         with project_files.translate_os_errors(path), path.open("w", encoding="utf-8") as device:
             device.writelines(parts)
         return
-    project_files.write_chunks(path, parts)
+    project_files.write_chunks(path, parts, is_private=True)
     print_progress(f"Wrote {path} ({path.stat().st_size:,} bytes).")

@@ -14,7 +14,6 @@ from votesync_cli.cluster.engines.context import read_project, read_project_or_e
 from votesync_cli.errors import UsageError
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.saving import create_mounted_directories
 
 OPTIONS = GlobalOptions()
 AS_ROOT = pytest.mark.skipif(os.name != "posix" or os.geteuid() != 0, reason="only root can give a file to another user")
@@ -72,23 +71,6 @@ def test_the_steps_of_a_refusal_lead_to_nodes_that_write_the_declared_file(tmp_p
     assert project.declared_name == file
     written = json.loads(re.search(r'open\((".*?"), "a"\)', hint)[1])
     assert [node.host_path(written) for node in project.nodes] == [tmp_path / file] * 2
-
-
-@pytest.mark.parametrize(
-    ("source", "exists", "mode"),
-    [
-        pytest.param("data", False, 0o777, id="a new directory"),
-        pytest.param("data/log", False, 0o666, id="a new file"),
-        pytest.param("data", True, 0o700, id="a directory of the user's keeps its permissions"),
-    ],
-)
-def test_an_image_with_a_user_of_its_own_can_write_to_the_advised_mount(tmp_path, source, exists, mode):
-    write_project(tmp_path, [f"./{source}:/shared"])
-    (tmp_path / ".env").write_text("VOTESYNC_OUTPUT=data/log\n", "utf-8")
-    if exists:
-        (tmp_path / source).mkdir(mode=0o700)
-    create_mounted_directories(read_project(OPTIONS))
-    assert (tmp_path / source).stat().st_mode & 0o777 == mode
 
 
 @pytest.mark.parametrize("name", ["Dockerfile", "notes.txt", "data/input.csv"])

@@ -7,6 +7,7 @@ from node_runtime.load.batch import _has_configured_size
 from node_runtime.protocol.blocks import native_block
 from node_runtime.protocol.config import LoadConfig
 from tests.support.formats import render_round
+from tests.support.permissions import mode_of, needs_modes
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
 
@@ -39,6 +40,18 @@ def test_a_long_history_keeps_what_a_restarted_client_needs(tmp_path):
     assert (progress.acked, progress.last, progress.complete) == (1_197, 5_000, False)
     assert list(progress.pending) == [1_198, 1_199, 1_200]
     assert _has_configured_size(config, 5_000), "it is still the same batch"
+
+
+@needs_modes
+def test_a_private_history_stays_private_when_it_is_trimmed(tmp_path):
+    path = tmp_path / "history.jsonl"
+    path.touch(0o600)
+    history = SmallHistory(path, "0")
+    history.begin(1, 5_000)
+    send(history, range(1, 600))
+    history.close()
+    assert path.stat().st_size <= LIMIT
+    assert mode_of(path) == 0o600
 
 
 def test_messages_without_an_answer_are_never_cut_off(tmp_path):

@@ -70,10 +70,12 @@ from votesync_cli.cluster.engines.docker.preflight import (
 from votesync_cli.cluster.engines.docker.sdk_errors import GONE_STATUSES, FreezeFailed, error_from_text, translate_sdk_errors
 from votesync_cli.cluster.engines.docker.sigterm import ignores_sigterm, watch_node_js
 from votesync_cli.cluster.engines.docker.tunnel import connect_through_exec
+from votesync_cli.cluster.engines.docker.users import find_unprivileged_uid
 from votesync_cli.cluster.engines.kept_logs import find_kept_log, may_keep_logs, read_log_file
 from votesync_cli.cluster.engines.open_ports import OpenPorts
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project import removal
+from votesync_cli.cluster.project.new_mounts import give_access_to_new_mount
 from votesync_cli.cluster.project.services import ComposeProject, Port, Service
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault
@@ -293,6 +295,8 @@ class DockerEngine(Engine, Containers, Processes):
                 others = sorted(set(needed).difference(staying))
                 users = [*existing, *(each for each in labelled if labelled_service(each) in others)]
                 self._prepared_images = project, ensure_composed_images(self._api, project, compose, others, users)
+            # A rootless engine maps its users to others of this machine, for which the warnings below have advice.
+            give_access_to_new_mount(project, lambda each: None if self.rootless else find_unprivileged_uid(self._api, each))
             if not existing:
                 user = read_image_user(self._api, project) if self.rootless else ""
                 for line in plain_compose_warnings(project, self._isolation, is_adapted=not is_composed, image_user=user):

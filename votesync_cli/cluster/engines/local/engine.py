@@ -64,7 +64,7 @@ from votesync_cli.cluster.engines.local.time_recording import restart_time_recor
 from votesync_cli.cluster.engines.open_ports import OpenPorts, find_client_port, require_port_to_connect
 from votesync_cli.cluster.engines.tunnels import connect_directly
 from votesync_cli.cluster.project.node_kinds import names_runtime
-from votesync_cli.cluster.project.project_files import hold_lock, make_directory, service_user
+from votesync_cli.cluster.project.project_files import chown_to_invoking_user, hold_lock, make_directory, service_user
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
@@ -415,7 +415,10 @@ class LocalEngine(Engine, Processes):
     def _hold_state_lock(self, project: ComposeProject) -> contextlib.AbstractContextManager[None]:
         directory = _engine_dir(project)
         # Supervisors write there, so it belongs to the services' user. With a broken compose file, there are no services.
-        make_directory(directory, service_user(project.services[0]) if project.services else None)
+        user = service_user(project.services[0]) if project.services else None
+        make_directory(directory, user)
+        if user is not None:  # only its owner can enter it
+            chown_to_invoking_user(project.state_dir.resolve(), user)
         return hold_lock(directory / "state.lock", _LOCK_WAIT, f"Another votesync is changing project {project.name}")
 
 

@@ -80,7 +80,7 @@ def copy_histories(directory: Path, project: ComposeProject) -> None:
             status = source.stat()
             copied = target.stat() if target.exists() else None
             if copied is None or (copied.st_size, copied.st_mtime_ns) != (status.st_size, status.st_mtime_ns):
-                with source.open("rb") as stream, replace_atomically(target) as temporary:
+                with source.open("rb") as stream, replace_atomically(target, is_private=True) as temporary:
                     temporary.write_bytes(stream.read(status.st_size))
                     _set_modification_time(temporary, status.st_mtime_ns)
 
@@ -208,7 +208,7 @@ def _complete_last_round(connection: SupervisorConnection, out: BinaryIO, size: 
 
 
 def fetch_file(connection: SupervisorConnection, remote: RemoteFile, target: Path) -> Path | None:
-    """Copy a file atomically, with holes for zeros. Skip it if the local file has the same size and modification time.
+    """Make a private copy atomically, with holes for zeros, unless the local file has the same size and modification time.
 
     If that would destroy bytes of an output file, keep the old file under another name, and return its path.
 
@@ -218,7 +218,7 @@ def fetch_file(connection: SupervisorConnection, remote: RemoteFile, target: Pat
         local = target.stat()
         if (local.st_size, local.st_mtime_ns) == (remote.size, remote.mtime_ns):
             return None
-    with replace_atomically(target) as temporary:
+    with replace_atomically(target, is_private=True) as temporary:
         with temporary.open("wb") as out:
             offset = 0
             while offset < _size_to_fetch(remote, target):

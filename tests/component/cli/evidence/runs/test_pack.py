@@ -125,7 +125,8 @@ def test_the_same_run_always_gives_the_same_archive(run, tmp_path):
     with tarfile.open(tmp_path / "one.tar.gz") as tar:
         entries = tar.getmembers()
     assert [entry.name for entry in entries if "/" not in entry.name or entry.uid or entry.mtime or not entry.isreg()] == []
-    assert {(entry.name.split("/")[0], entry.mode) for entry in entries} == {(run.name, 0o644)}
+    assert {(entry.name.split("/")[0], entry.mode) for entry in entries} == {(run.name, 0o600)}
+    assert os.name != "posix" or (tmp_path / "one.tar.gz").stat().st_mode & 0o777 == 0o600
     assert len(entries) == first.files == 5 + 5 + 3
 
 
