@@ -469,7 +469,7 @@ class DockerEngine(Engine, Containers, Processes):
     ) -> ServiceState | None:
         """Return the state of the service that has these containers, or None if it is neither a node nor a client."""
         inspections = {each["Id"]: self._api.inspect_container(each["Id"]) for each in replicas}
-        replicas = [labels.update_state(each, inspections[each["Id"]]["State"]) for each in replicas]
+        replicas = [labels.update_state(each, inspections[each["Id"]]) for each in replicas]
         summary = labels.choose_replica(replicas, prefers_failed=bool(project.declared_file))
         name = labelled_service(summary)
         reachable = self._shares_kernel and not self.rootless
