@@ -146,11 +146,11 @@ class ChaosRun:
         return self.project.node_kind.is_built_in or not self.only_pauses or has_histories(self.project)
 
     def stops_clients(self, ending: Ending) -> bool:
-        """Return whether the run ends by stopping the clients. A script may go on with `wait`, which needs them to end.
+        """Return whether the run ends by stopping the clients.
 
-        On a terminal, they keep running after a stall or a crash, so that `verify` can show their connections.
+        They keep running after a stall or a crash, so that `verify` can show their connections.
         """
-        return self.controls_clients or not (ending == "finished" or (self.is_brief and ending in ("stalled", "crashed")))
+        return self.controls_clients or ending not in ("finished", "stalled", "crashed")
 
     def read_time(self) -> float:
         """Return the Unix time as if nobody had set the clock since this run was created."""

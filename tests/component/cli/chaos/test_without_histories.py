@@ -178,7 +178,7 @@ def test_a_crash_is_not_also_called_a_stall(solution):
     solution.text = TEN_MESSAGES
     solution.exits = {"node0": 1}
     assert "the file stopped" not in solution.run_chaos(code=1)
-    assert solution.services["client0"].state == "exited"
+    assert solution.services["client0"].state == "running"
 
 
 def test_a_client_that_crashes_after_a_pause_is_no_pass(solution):
@@ -298,25 +298,19 @@ def test_nodes_that_hang_within_a_round_fail(solution):
     assert solution.judge(code=1)["stalled"] is True
 
 
-@pytest.mark.parametrize(
-    ("is_terminal", "state"),
-    [
-        pytest.param(True, "running", id="a student asks verify where the nodes hang"),
-        pytest.param(False, "exited", id="a script goes on with wait"),
-    ],
-)
-def test_after_a_stall_the_clients_are_left_running_only_on_a_terminal(solution, is_terminal, state):
-    """`verify` shows a stall only while the clients run, whereas `wait` ends only once they have exited."""
+@pytest.mark.parametrize("is_terminal", [True, False])
+def test_after_a_stall_the_clients_are_left_running(solution, is_terminal):
+    """`verify` shows a stall only while the clients run."""
     solution.project.output.write_bytes(TEN_MESSAGES)
     solution.text = TEN_MESSAGES
     solution.run_chaos(is_terminal=is_terminal, code=3)
-    assert solution.services["client0"].state == state
+    assert solution.services["client0"].state == "running"
 
 
-def test_a_stall_whose_clients_are_stopped_is_shown_by_tail(solution):
+def test_after_a_stall_the_next_step_is_verify(solution):
     solution.project.output.write_bytes(TEN_MESSAGES)
     solution.text = TEN_MESSAGES
-    assert "`votesync tail --no-follow` shows where the nodes have stopped." in solution.judge(code=3)["explanation"]
+    assert "`votesync verify` shows where the nodes have stopped." in solution.judge(code=3)["explanation"]
 
 
 def test_nodes_that_run_older_code_after_a_failed_build_get_no_pass(solution):
