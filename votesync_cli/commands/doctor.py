@@ -44,8 +44,8 @@ class Check:
     def cells(self) -> tuple[str, ...]:
         """Return its row of the table."""
         if self.ok:
-            return self.name, "ok", self.found, ""
-        return self.name, "MISSING" if self.needed else "absent", self.found, self.fix
+            return self.name, "ok", self.found
+        return self.name, "MISSING" if self.needed else "absent", self.found
 
     def to_json(self) -> dict[str, object]:
         """Return its row of `--json`. The key `mend` is part of the released format."""
@@ -76,15 +76,14 @@ def doctor(global_options: GlobalOptions) -> CommandResult:
         checks += _check_hosts(find_base_image(global_options))
     elif docker_check.ok and global_options.engine != "local":
         checks += _check_base_images(global_options, project)
-    return summarize_checks(checks + _check_lost_nodes(project), is_piped=not sys.stdout.isatty())
+    return summarize_checks(checks + _check_lost_nodes(project))
 
 
-def summarize_checks(checks: Sequence[Check], *, is_piped: bool = False) -> CommandResult:
-    """Return a row for each check, and exit code 4 if a requirement is missing. A terminal gets the fixes below."""
-    columns = ("check", "state", "found", "fix") if is_piped else ("check", "state", "found")
-    table = Table(columns, tuple(check.cells()[: len(columns)] for check in checks))
+def summarize_checks(checks: Sequence[Check]) -> CommandResult:
+    """Return a row for each check with the fixes below, and exit code 4 if a requirement is missing."""
+    table = Table(("check", "state", "found"), tuple(check.cells() for check in checks))
     is_missing = any(check.needed and not check.ok for check in checks)
-    fixes = [f"{check.name}: {check.fix}" for check in checks if check.fix and not (check.ok or is_piped)]
+    fixes = [f"{check.name}: {check.fix}" for check in checks if check.fix and not check.ok]
     return CommandResult((table, *fixes), [check.to_json() for check in checks], 4 if is_missing else 0)
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Sequence
 
 from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState
@@ -35,29 +34,14 @@ def ps(global_options: GlobalOptions) -> CommandResult:
     for service in listing.services:
         if service.remedy:
             print_note(f"{service.service} does not run: {service.problem} {service.remedy}")
-    return service_table(
-        listing.project, listing.engine, listing.services, listing.unnumbered, is_for_terminal=sys.stdout.isatty()
-    )
+    return service_table(listing.project, listing.engine, listing.services, listing.unnumbered)
 
 
-def service_table(
-    project: str,
-    engine: str,
-    observed: Sequence[ServiceState],
-    unnumbered: Sequence[str] = (),
-    *,
-    is_for_terminal: bool = False,
-) -> CommandResult:
-    """Return a table with a row for each service, nodes first.
-
-    A terminal gets no id for the `unnumbered` services, and no assumed address. These may work, so a script still gets them,
-    except for the number of such a client, which selects nothing.
-    """
+def service_table(project: str, engine: str, observed: Sequence[ServiceState], unnumbered: Sequence[str] = ()) -> CommandResult:
+    """Return a table with a row for each service, nodes first. It has no id for the `unnumbered`, and no assumed address."""
     services = sort_services(observed)
     columns = (*_COLUMNS, _LAST_COLUMN.get(engine, "pid"))
-    cells = tuple(
-        _cells(service, has_id=service.service not in unnumbered, is_for_terminal=is_for_terminal) for service in services
-    )
+    cells = tuple(_cells(service, has_id=service.service not in unnumbered) for service in services)
     table = Table(columns, cells, right=frozenset({"id"}))
     rows = [build_service_row(project, engine, service) for service in services]
     if not rows:
@@ -65,12 +49,12 @@ def service_table(
     return CommandResult((table,), rows)
 
 
-def _cells(service: ServiceState, *, has_id: bool, is_for_terminal: bool) -> tuple[str, ...]:
+def _cells(service: ServiceState, *, has_id: bool) -> tuple[str, ...]:
     has_ended = service.exit_code is not None and service.state in EXITED_STATES
     state = f"{service.state} ({service.exit_code})" if has_ended else service.state
     if service.oom_killed:
         state = f"{service.state} (out of memory)"
     instance = service.host or (service.container or "")[:12] or str(service.pid or "-")
-    address = "-" if is_for_terminal and service.is_address_assumed else service.client_address or "-"
-    number = str(service.id) if has_id or (not is_for_terminal and service.role != "client") else "-"
+    address = "-" if service.is_address_assumed else service.client_address or "-"
+    number = str(service.id) if has_id else "-"
     return service.service, service.role, number, state, service.health or "-", address, instance

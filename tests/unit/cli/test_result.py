@@ -138,6 +138,7 @@ def test_progress_is_reported_only_for_work_that_takes_a_while():
     assert lines == ["Reading: 50%"]
 
 
-def test_a_script_finds_the_fix_in_the_row_of_its_check():
-    (table,) = doctor.summarize_checks([Check("disk", False, "full", "make room")], is_piped=True).page
-    assert table.rows == (("disk", "MISSING", "full", "make room"),)
+def test_the_fix_of_a_check_is_below_the_table():
+    table, fix = doctor.summarize_checks([Check("disk", False, "full", "make room")]).page
+    assert table.rows == (("disk", "MISSING", "full"),)
+    assert fix == "disk: make room"

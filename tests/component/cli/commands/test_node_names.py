@@ -84,12 +84,12 @@ def test_the_timeline_and_the_report_name_and_date_a_kill_alike(lab):
     assert span["start"] == band[1] >= 100_000_000
 
 
-def test_a_number_that_votesync_has_chosen_is_listed_only_for_scripts_and_is_no_name(lab):
+def test_a_number_that_votesync_has_chosen_is_only_in_the_json_and_is_no_name(lab):
     lab.services["sync1"] = replace(lab.services["sync1"], client_address="10.0.0.2:5000", is_address_assumed=True)
     lab.services["sync2"] = replace(lab.services["sync2"], client_address="10.0.0.3:7000")
     piped = lab.run("ps")
-    assert re.findall(r"sync\d node (\S+)", piped) == ["0", "1"]
-    assert re.findall(r"10\.0\S+", piped) == ["10.0.0.2:5000", "10.0.0.3:7000"]
+    assert re.findall(r"sync\d node (\S+)", piped) == ["-", "-"]
+    assert re.findall(r"10\.0\S+", piped) == ["10.0.0.3:7000"]
     said = lab.run("ps", "--no-color", is_terminal=True)
     assert re.findall(r"sync\d\W+node[ │|]+(\S+)", said) == ["-", "-"]
     assert re.findall(r"10\.0\S+", said) == ["10.0.0.3:7000"]
