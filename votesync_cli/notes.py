@@ -16,7 +16,6 @@ class Weight(Enum):
     """How much a note matters to the readers of `verify`."""
 
     FACT = auto()  # everybody gets it
-    DETAIL = auto()  # it only explains a run to a person, so it goes to stderr in a pipe and with --json
     REPETITION = auto()  # the table of a pass says the same, so a terminal leaves it out there
 
 

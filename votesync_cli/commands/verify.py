@@ -23,7 +23,7 @@ from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, Evide
 from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source, find_other_project
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.notes import Weight, format_quote, list_separate_lines
+from votesync_cli.notes import format_quote, list_separate_lines
 from votesync_cli.operations.run_outcome import MissingFile, apply_facts
 from votesync_cli.operations.verification import CheckOptions, check_run, open_checked_text, verify_run
 from votesync_cli.progress import print_progress
@@ -112,7 +112,12 @@ def verify(
                 raise
             log_suppressed_error()
     report = replace(_add_compose_error(report, subject), is_strict=strict)
-    return _move_details_to_stderr(report) if is_for_program else replace(report, is_brief=True)
+    if not is_for_program:
+        return replace(report, is_brief=True)
+    if global_options.json:
+        _print_state_of_run(report)
+    _print_reservations(report)
+    return report
 
 
 # \b keeps Click from wrapping these lines.
@@ -131,21 +136,22 @@ def _add_compose_error(report: Report, subject: EvidenceSource) -> Report:
     return replace(report, failed_start=subject.compose_error, next_step=f"To check the file as it is, run {command}.")
 
 
-def _move_details_to_stderr(report: Report) -> Report:
-    """Print what only explains the run to a person, and return the rest, which a program may read."""
-    for note in sorted(report.findings, key=lambda note: note.is_about_run):
-        if note.weight is Weight.DETAIL:
-            print_progress(note.sentence)
+def _print_state_of_run(report: Report) -> None:
+    """Print the notes about the run on stderr, with the table and the printed lines that JSON does not have."""
+    for sentence in report.stall:
+        print_progress(sentence)
     for table in filter(None, (note.table for note in report.findings)):
         print_progress(str(table))
     if lines := list_separate_lines(report.findings):
         print_progress(f"The services printed:{format_quote(lines)}")
+
+
+def _print_reservations(report: Report) -> None:
+    """Print on stderr why the file may say little about the current code."""
     if report.older_lines:
         print_progress(f"{report.older_lines} {report.next_step}".rstrip())
     if report.caveat:
         print_progress(report.caveat)
-    kept = [note for note in report.findings if note.weight is not Weight.DETAIL]
-    return replace(report, findings=tuple(replace(note, quote=()) if note.is_about_run else note for note in kept))
 
 
 def _run_self_test(

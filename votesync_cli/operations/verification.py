@@ -33,7 +33,7 @@ from votesync_cli.evidence.reading.missing_file import describe_other_files
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.verdicts import Row, RunVerdict, hash_checked_bytes, write_verdict
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.notes import Note, Weight
+from votesync_cli.notes import Note
 from votesync_cli.operations.run_outcome import add_outcome, describe_caveat, explain_missing_file
 from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
 from votesync_cli.result import shorten_path
@@ -159,7 +159,7 @@ def _add_advice(report: Report, run_evidence: RunEvidence, options: CheckOptions
     if report.failed and not options.can_advise:
         report = add_notes(report, Note("For advice on a repair, repeat this in the project's directory."))
     losses = describe_lost_beginning(run_evidence) if options.names_old_file else []
-    lost = [Note(sentence, Weight.DETAIL, is_about_run=True) for sentence in losses]
+    lost = [Note(sentence, is_about_run=True) for sentence in losses]
     caveat = describe_caveat(report, run_evidence, can_advise=options.can_advise)
     return replace(add_notes(report, *lost), caveat=caveat)
 

@@ -13,7 +13,7 @@ from typing import Any, BinaryIO
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.cluster.project.services import BUILT_IN, NodeKind
-from votesync_cli.notes import Note, Weight
+from votesync_cli.notes import Note
 from votesync_cli.sections.reader import PrintedSections
 from votesync_cli.verify.client_starts import ClientStarts
 from votesync_cli.verify.findings import (
@@ -324,7 +324,7 @@ class _Checker:
             result = self._sessions.finish(Violations(), recorded)
         result = result._replace(has_compared_nothing=self._framing.blocks <= self._sessions.session_count)
         if new_counts := self._sessions.describe_new_counts(recorded):
-            self._notes.append(Note(new_counts, Weight.DETAIL))
+            self._notes.append(Note(new_counts))
         note_count = len(self._notes)
         if self._evidence.may_be_custom:
             self._note_numbers(recorded, size)

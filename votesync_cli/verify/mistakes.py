@@ -12,7 +12,7 @@ from itertools import chain, pairwise
 from typing import BinaryIO
 
 from node_runtime.protocol.formatting import format_list
-from votesync_cli.notes import Note, Weight
+from votesync_cli.notes import Note
 from votesync_cli.result import plural
 from votesync_cli.verify.client_starts import ClientStarts
 from votesync_cli.verify.findings import join_names, locate_block, parse_number, printable_text
@@ -59,7 +59,7 @@ class ClientTally:
         if names:
             first, *others = map(printable_text, sorted(names))
             also = f", as with {plural(len(others), 'other client')}" if others else ""
-            yield Note(f"All messages of client {first} have the same time{also}. Take a new time for each.", Weight.DETAIL)
+            yield Note(f"All messages of client {first} have the same time{also}. Take a new time for each.")
 
 
 def find_mixed_blocks(file: BinaryIO, lone_headers: Iterable[Malformed]) -> Counterexample | None:

@@ -185,7 +185,8 @@ def _add_vote_logs(found: RunEvidence, project: ComposeProject, engine: Engine |
         found = _add_end_of_run(found, runs[-1])  # no client has done anything since
     # The user's nodes may have begun the file again.
     if writers := [run for run in runs if project.node_kind.is_built_in or file_history.has_lines_of(run)]:
-        label = "Vote logs of earlier rounds:" if cluster_exists or kept_logs else "Vote logs: recorded"
+        logs = "Vote logs" if project.node_kind.is_built_in else "Logs"
+        label = f"{logs} of earlier rounds:" if cluster_exists or kept_logs else f"{logs}: recorded"
         found = replace(found, notes=[f"{label} {name_runs(writers)}."])
     if cluster is not None and found.size:
         found = replace(found, lost_vote_notes=list(explain_lost_votes(project, cluster, runs)))

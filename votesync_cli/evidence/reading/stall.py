@@ -45,7 +45,7 @@ from votesync_cli.evidence.reading.networks import read_networks
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.text import format_duration
-from votesync_cli.notes import FILE_HAS_STOPPED, Note, UnansweredMessage, Weight
+from votesync_cli.notes import FILE_HAS_STOPPED, Note, UnansweredMessage
 from votesync_cli.result import plural
 
 MAX_SESSIONS = 5  # further ones are only counted
@@ -74,12 +74,9 @@ class Pause(NamedTuple):
     is_past: bool = False
 
 
-def make_run_note(sentence: str, *, is_detail: bool = True, problem: str = "") -> Note:
-    """Return a note about a run.
-
-    Programs that read the output of `verify` know the sentences on messages and on failed nodes. Any other one `is_detail`.
-    """
-    return Note(sentence, Weight.DETAIL if is_detail else Weight.FACT, problem=problem, is_about_run=True)
+def make_run_note(sentence: str, *, problem: str = "") -> Note:
+    """Return a note about a run."""
+    return Note(sentence, problem=problem, is_about_run=True)
 
 
 def describe_run(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage]) -> Iterator[Note]:
@@ -145,11 +142,9 @@ def had_waited_long(message: UnansweredMessage, stopped_at: float | None) -> boo
 def describe_unanswered(unanswered: Sequence[UnansweredMessage], noun: str) -> Iterator[Note]:
     """Yield a sentence for each session that has any of these messages. `noun` is the user's word for a session."""
     by_session = [list(messages) for _, messages in groupby(unanswered, attrgetter("session"))]
-    yield from (make_run_note(_describe_messages(messages, noun), is_detail=False) for messages in by_session[:MAX_SESSIONS])
+    yield from (make_run_note(_describe_messages(messages, noun)) for messages in by_session[:MAX_SESSIONS])
     if len(by_session) > MAX_SESSIONS:
-        yield make_run_note(
-            f"Not shown: the messages of {plural(len(by_session) - MAX_SESSIONS, f'more {noun}')}.", is_detail=False
-        )
+        yield make_run_note(f"Not shown: the messages of {plural(len(by_session) - MAX_SESSIONS, f'more {noun}')}.")
 
 
 def _describe_messages(messages: Sequence[UnansweredMessage], noun: str) -> str:
@@ -175,14 +170,13 @@ def describe_failures(failures: Sequence[Failure], names: NodeNames, *, is_news:
         if is_news and error is None and SIGNAL_EXIT_CODES.get(service.exit_code or 0) == "stopped":
             yield make_run_note(f"{name_services(group)} {was} stopped.")
             continue
-        is_detail = service.role != "node"
-        notes = list(_describe_end(group, group if is_detail or is_news else failures, names))
+        notes = list(_describe_end(group, group if service.role != "node" or is_news else failures, names))
         if service.restarts:
             notes.append(make_run_note(f"{subject} {was} started again by the `restart` policy."))
         elif error is not None and error.is_uncaught and not has_ended(service):
             notes.append(make_run_note(f"An uncaught error ended a thread or a task of {name}."))
         if error is not None:
-            notes.append(make_run_note(f"{subject} printed {escape_for_terminal(error.message)}", is_detail=is_detail))
+            notes.append(make_run_note(f"{subject} printed {escape_for_terminal(error.message)}"))
         elif not notes:
             notes.append(make_run_note(f"No error was recognized in the output of {name}."))
         quote = quote_group(group, is_first=index == 0) if error or has_crashed(service) else []
@@ -215,7 +209,7 @@ def _describe_end(group: Sequence[Failure], others: Sequence[Failure], names: No
         outcome = f"{'have' if same[1:] else 'has'} ended{code}"
         if cause := describe_signal(service, is_ours=group[0].is_ours):
             outcome = f"{'were' if same[1:] else 'was'} {cause}"
-        yield make_run_note(f"{_name_subject(same, names)} {outcome}.", is_detail=service.role != "node")
+        yield make_run_note(f"{_name_subject(same, names)} {outcome}.")
 
 
 def _name_subject(group: Sequence[Failure], names: NodeNames) -> str:

@@ -149,11 +149,13 @@ def test_verify_says_whether_the_clients_run_or_have_failed(lab):
     assert "still running" not in lab.run("who")
     end(lab, "client1", 100, TRACEBACK)
     piped = votesync(lab.project.directory, "verify", quotes_errors=True)
-    assert "NameError" not in piped.stdout
-    assert "client1 printed NameError" in piped.stderr
+    assert "client1 printed NameError" in piped.stdout
     assert piped.stdout.endswith("(6 blocks in 3 rounds).\nNot finished: client1 crashed.\n")
-    assert ("Traceback" in piped.stdout, "Traceback" in piped.stderr) == (False, True)
-    assert '"failed_clients":1' in lab.run("verify", "--json").replace(" ", "")
+    assert ("Traceback" in piped.stdout, "Traceback" in piped.stderr) == (True, False)
+    as_json = votesync(lab.project.directory, "verify", "--json", quotes_errors=True)
+    assert '"failed_clients":1' in as_json.stdout.replace(" ", "")
+    assert "client1 printed NameError" in as_json.stdout
+    assert "Traceback" in as_json.stderr
     assert "client0" not in lab.run("verify")
 
 

@@ -227,6 +227,6 @@ def test_verify_names_no_run_of_which_nothing_is_left(sequence, engine):
     assert "Vote logs" not in sequence.cli("verify")
     event = '{"ts":1.0,"mono":1,"node":0,"term":1,"event":"leader"}'
     engine.printed["node0"].append(LogLine("node0", event, time.time()))
-    assert "Vote logs of earlier rounds" in sequence.cli("verify")
+    assert "Logs of earlier rounds" in sequence.cli("verify")
     sequence.file.write_bytes(file_of(good_rounds(3, sessions=2)))
     assert "earlier rounds" not in sequence.cli("verify")

@@ -123,7 +123,7 @@ def test_nodes_that_compose_has_started_are_read_instead_of_the_last_run(removed
 def test_the_last_run_is_no_evidence_for_another_file(removed):
     removed.project.output.write_bytes(file_of(OTHER_ROUND))
     assert "2 blocks in 1 round" in removed.run("report")
-    assert "Vote logs: recorded run" not in removed.run("verify")
+    assert "Logs: recorded run" not in removed.run("verify")
     assert "whose output.txt differs from the current one" in removed.run("tail", "--no-follow")
 
 
