@@ -155,7 +155,7 @@ def test_the_page_the_report_explain_and_chaos_agree(seed, tmp_path):
     displays.check()
     assert displays.shift == pytest.approx(0, abs=1000)
     assert "went down" not in displays.report_text
-    assert displays.report["wait"]["most"] >= max(story.waits.values(), default=0)
+    assert displays.report["wait"]["maximum"] >= max(story.waits.values(), default=0)
     for message, wait in story.waits.items():
         longest = displays.explain(message)["longest"]
         assert longest["text"] == "to be put into a round, while no node had a majority"

@@ -39,11 +39,11 @@ class Displays:
 
     def check_times_lie_within_the_run(self):
         report = self.report
-        periods = [*report["stretches"], *report["outages"], *report["votes"]["reigns"], *report["votes"]["rounds"]]
+        periods = [*report["stretches"], *report["outages"], *report["votes"]["leaderships"], *report["votes"]["rounds"]]
         assert [period for period in periods if period["start"] > period["end"]] == []
         times = [period[edge] for period in periods for edge in ("start", "end")]
         times += [row["t"] for row in report["events"]]
-        times += [reason["t"] for moment in report["moments"] for reason in moment["reasons"]]
+        times += [reason["t"] for moment in report["highlights"] for reason in moment["reasons"]]
         recorded = [row["t"] for row in report["events"] if re.search(", (manually|by chaos)", row["text"])]
         end = max([self.page["end"] + self.shift, report["busy"][1], *recorded]) + COMMAND_US
         assert [t for t in times if not 0 <= t <= end] == []
@@ -82,12 +82,12 @@ class Displays:
             assert all(float(t) <= outage["end"] / 1e6 + 0.3 for t in re.findall(r"at ([\d.]+) s", outage["ending"]))
 
     def check_no_node_is_down_when_it_is_elected(self):
-        for span, reign in product(self.report["stretches"], self.report["votes"]["reigns"]):
+        for span, reign in product(self.report["stretches"], self.report["votes"]["leaderships"]):
             if span["kind"] == "down" and reign["node"] in span["nodes"]:
                 assert not span["start"] < reign["start"] < span["end"] - SAME_COMMAND_US, span
 
     def check_all_date_an_election_alike(self):
-        in_table = {reign["term"]: reign["start"] for reign in self.report["votes"]["reigns"]}
+        in_table = {reign["term"]: reign["start"] for reign in self.report["votes"]["leaderships"]}
         moments = self.page["states"]["moments"]
         on_page = {term: start + won_at + self.shift for start, _, _, _, term, _, _, won_at in moments if won_at is not None}
         assert on_page == pytest.approx(in_table, abs=ROUNDING_US)

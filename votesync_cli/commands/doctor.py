@@ -48,8 +48,8 @@ class Check:
         return self.name, "MISSING" if self.needed else "absent", self.found
 
     def to_json(self) -> dict[str, object]:
-        """Return its row of `--json`. The key `mend` is part of the released format."""
-        return {"name": self.name, "ok": self.ok, "found": self.found, "mend": self.fix, "needed": self.needed}
+        """Return its row of `--json`."""
+        return {"name": self.name, "ok": self.ok, "found": self.found, "fix": self.fix, "needed": self.needed}
 
 
 def doctor(global_options: GlobalOptions) -> CommandResult:

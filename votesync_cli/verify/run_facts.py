@@ -151,20 +151,16 @@ class RunFacts(NamedTuple):
     def to_json(self) -> dict[str, Any]:
         """Return the field `facts` of `--json`."""
         chaos = self.chaos._asdict() if self.chaos else None
-        rules = self.file.broken_rules
-        file = self.file._asdict() | {"broken_rules": list(rules.values()), "rule_names": list(rules)}  # a list, as in 0.17.0
         state = self.state._asdict() | {"idle_nodes": [node._asdict() for node in self.state.idle_nodes]}
-        return self._asdict() | {"file": file, "state": state, "chaos": chaos}
+        return self._asdict() | {"file": self.file._asdict(), "state": state, "chaos": chaos}
 
     @classmethod
     def from_json(cls, row: Mapping[str, Any]) -> RunFacts:
         """Read the result of `to_json`. Raises: KeyError or TypeError if it has other fields."""
         chaos = ChaosFacts(**row["chaos"]) if row["chaos"] else None
-        file = dict(row["file"])
-        file["broken_rules"] = dict(zip(file.pop("rule_names"), file["broken_rules"], strict=True))
         state = RunState(**row["state"])
         state = state._replace(idle_nodes=[IdleNode(**node) for node in row["state"].get("idle_nodes", ())])
-        return cls(**{**row, "file": FileFacts(**file), "state": state, "chaos": chaos})
+        return cls(**{**row, "file": FileFacts(**row["file"]), "state": state, "chaos": chaos})
 
 
 def summarize_file(report: Report) -> FileFacts:

@@ -31,10 +31,6 @@ class Distribution(NamedTuple):
     p99: int
     maximum: int
 
-    def to_json(self) -> dict[str, int]:
-        """Return the values under their released JSON keys."""
-        return {"many": self.samples, "p50": self.p50, "p99": self.p99, "most": self.maximum}
-
 
 def compute_distribution(values: Iterable[int]) -> Distribution | None:
     """Return the distribution of values, or None if there are none."""

@@ -83,7 +83,7 @@ def test_without_load_the_verdict_is_inconclusive(make_cluster):
     done = cluster.cli("chaos", "--seed", "2", "--for", "3s", "--json", code=3)
     verdict = json.loads(done.stdout.splitlines()[-1])
     assert verdict["verdict"] == "INCONCLUSIVE"
-    assert any("no client sent anything" in doubt for doubt in verdict["doubts"])
+    assert any("no client sent anything" in doubt for doubt in verdict["inconclusive_reasons"])
 
 
 def test_a_dry_run_shows_the_schedule(tmp_path):

@@ -176,7 +176,8 @@ def _verdict_facts(verdict: RunVerdict) -> Iterator[tuple[str, str]]:
         conclusion = read_conclusion(last)
         word = conclusion.word if conclusion else last.get("verdict")
         yield "chaos", f"{word}: seed {last['seed']}, {last.get('faults')} faults in {last.get('seconds')} s"
-        yield from (("chaos found", str(finding)) for finding in (*last.get("wrong", ()), *last.get("doubts", ())))
+        findings = *last.get("violations", ()), *last.get("inconclusive_reasons", ())
+        yield from (("chaos found", str(finding)) for finding in findings)
 
 
 def _evidence_rows(files: Sequence[tuple[str, int]]) -> Iterator[tuple[str, ...]]:

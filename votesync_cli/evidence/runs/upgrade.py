@@ -84,12 +84,12 @@ def _add_delays_writes(record: Record, _run: Path) -> None:
                 chaos.setdefault("delays_writes", chaos.get("required_delays", 0) > 0)
 
 
-def _add_rule_names(record: Record, _run: Path) -> None:
-    """Up to 0.17.0, the broken rules have only their clauses, which then stand for their names."""
-    for row in _list_rows(record, "chaos"):
+def _name_broken_rules(record: Record, _run: Path) -> None:
+    """Up to 0.19.0, the clauses of the broken rules are a list. Up to 0.17.0, they also stand for the names of the rules."""
+    for row in (*_list_rows(record, "verify"), *_list_rows(record, "chaos")):
         match row:
             case {"facts": {"file": {"broken_rules": list(clauses)} as file}}:
-                file.setdefault("rule_names", clauses)
+                file["broken_rules"] = dict(zip(file.pop("rule_names", clauses), clauses, strict=True))
 
 
 def _add_conclusion(record: Record, _run: Path) -> None:
@@ -103,6 +103,14 @@ def _add_conclusion(record: Record, _run: Path) -> None:
                 record["conclusion"] = totals
 
 
+def _rename_findings_of_chaos(record: Record, _run: Path) -> None:
+    """Up to 0.19.0, the reasons for the verdict of `chaos` have other keys."""
+    for row in _list_rows(record, "chaos"):
+        for old, new in ("wrong", "violations"), ("doubts", "inconclusive_reasons"):
+            if old in row:
+                row[new] = row.pop(old)
+
+
 def _list_rows(record: Record, command: str) -> list[Record]:
     return [row for row in record.get(command) or () if isinstance(row, dict)]
 
@@ -114,5 +122,5 @@ def _find_totals(record: Record, command: str) -> Record:
 # The steps for each file. A step sees the results of those before it, so a new one goes to the end.
 _STEPS: dict[str, Sequence[Step]] = {
     "run.json": (_add_cut_logs, _add_node_kind, _add_services),
-    "verdict.json": (_mark_rows_of_grade, _add_delays_writes, _add_rule_names, _add_conclusion),
+    "verdict.json": (_mark_rows_of_grade, _add_delays_writes, _name_broken_rules, _add_conclusion, _rename_findings_of_chaos),
 }

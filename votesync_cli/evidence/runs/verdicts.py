@@ -53,7 +53,7 @@ class RunVerdict:
         totals = _find_totals(self.verify) | self.conclusion
         if chaos.get("verdict") != "FAIL" or totals.get("verdict") == "FAIL":
             return [row | self.conclusion if "verdict" in row else row for row in self.verify]
-        findings = "; ".join(str(finding).rstrip(".") for finding in chaos.get("wrong", ()))
+        findings = "; ".join(str(finding).rstrip(".") for finding in chaos.get("violations", ()))
         failure = make_failure_row("chaos", f"with seed {chaos.get('seed')}: {findings}", "chaos")
         return _join_rows([*_index_rules(self.verify).values(), failure], totals)
 

@@ -70,9 +70,9 @@ class ContenderResult:
         """Return its row of `--json`. Durations are in microseconds."""
         cost = {
             "entries": self.cost.entries,
-            "each": self.cost.messages_per_entry,
-            "wait": self.cost.wait.to_json() if self.cost.wait else None,
-            "even": self.cost.evenness,
+            "messages_per_entry": self.cost.messages_per_entry,
+            "wait": self.cost.wait._asdict() if self.cost.wait else None,
+            "evenness": self.cost.evenness,
             "overtaken": self.cost.overtaken,
         }
         promises = {row.promise: row.grade.json_value for row in self.card.rows}

@@ -166,35 +166,20 @@ class RunReport:
     def to_json(self) -> Iterator[dict[str, Any]]:
         """Yield the report as one JSON object, without the diagrams."""
         values = _to_json_value(replace(self, verdict=None))
-        del values["moments"], values["verdict"], values["names"], values["plotted"], values["own_lines"]
-        values["moments"] = [
+        del values["verdict"], values["names"], values["plotted"], values["own_lines"]
+        values["highlights"] = [
             _to_json_value(highlight) | {"svg": "", "drawn": bool(highlight.svg)} for highlight in self.highlights
         ]
         values["verdict"] = list(self.verdict.to_json()) if self.verdict is not None else None
         yield {"messages": self.messages, "rate": self.rate, **values}
 
 
-# The released JSON keys of fields that have another name in Python.
-_JSON_KEYS: Mapping[type, Mapping[str, str]] = {
-    RunReport: {
-        "wait_histogram": "classes",
-        "round_duration": "took",
-        "fairness_index": "evenness",
-        "order_source": "order_by",
-        "fault_spans": "stretches",
-        "highlights": "moments",
-    },
-    Curves: {"grid": "cut", "rate_source": "rate_of", "round_durations": "took"},
-    Bucket: {"lower": "least", "upper": "below", "samples": "many"},
-    VoteStats: {"leaderships": "reigns"},
-    EventRow: {"severity": "mood"},
-}
+# The keys that the manual shows for fields that have another name in Python.
+_JSON_KEYS: Mapping[type, Mapping[str, str]] = {RunReport: {"fault_spans": "stretches"}, Curves: {"grid": "cut"}}
 
 
 def _to_json_value(value: object) -> Any:
     """Convert named tuples, dataclasses and containers to what `json` can encode."""
-    if isinstance(value, Distribution):
-        return value.to_json()
     keys = _JSON_KEYS.get(type(value), {})
     if isinstance(value, tuple) and hasattr(value, "_asdict"):
         return {keys.get(name, name): _to_json_value(item) for name, item in value._asdict().items()}

@@ -171,7 +171,7 @@ def test_nodes_may_exit_after_their_last_round(solution):
 def test_a_node_that_crashes_after_a_pause_fails(solution):
     solution.text = TEN_MESSAGES
     solution.exits = {"node0": 1}
-    assert solution.judge(code=1)["wrong"] == ["node0 exited unexpectedly with exit code 1"]
+    assert solution.judge(code=1)["violations"] == ["node0 exited unexpectedly with exit code 1"]
 
 
 def test_a_crash_is_not_also_called_a_stall(solution):
@@ -195,7 +195,7 @@ def test_a_lock_without_enter_lines_is_no_pass(solution):
 def test_messages_from_before_the_run_are_no_load(solution):
     solution.project.output.write_bytes(file_of(good_rounds(2, sessions=2)))
     solution.text = TEN_MESSAGES
-    (doubt,) = solution.judge(code=3)["doubts"]
+    (doubt,) = solution.judge(code=3)["inconclusive_reasons"]
     assert "got 6 messages written during this test, and a verdict needs 10." in doubt
 
 
@@ -226,7 +226,7 @@ def test_a_pause_after_which_the_file_stays_as_it_is_is_not_passed(solution):
     solution.text = TEN_MESSAGES
     verdict = solution.judge(code=3)
     assert verdict["under_load"] == 0
-    assert "with 10 messages, although clients still ran" in verdict["doubts"][-1]
+    assert "with 10 messages, although clients still ran" in verdict["inconclusive_reasons"][-1]
 
 
 @pytest.mark.parametrize(("chaos", "is_compared"), [((), True), (("record",), False)], ids=["a calm run", "a run under faults"])
@@ -317,7 +317,7 @@ def test_nodes_that_run_older_code_after_a_failed_build_get_no_pass(solution):
     run = recorder.open_run(solution.project, solution.name, {}, recorder.RunStart(store.now(), 0))
     store.write_run(replace(run, has_failed_update=True))
     solution.text = TEN_MESSAGES
-    assert solution.judge(code=3)["doubts"][0].startswith("The last start failed before any new code ran")
+    assert solution.judge(code=3)["inconclusive_reasons"][0].startswith("The last start failed before any new code ran")
 
 
 @pytest.mark.smoke

@@ -11,7 +11,7 @@ def test_doctor_shows_what_is_installed(tmp_path):
     rows.pop("image", None)  # only on a machine that lacks it
     assert {"python", "platform", "venv", "docker", "compose", "directory", "disk", "ports", "compose file"} == rows.keys()
     assert rows["python"]["ok"]
-    assert all(row["mend"] for row in rows.values() if not row["ok"])
+    assert all(row["fix"] for row in rows.values() if not row["ok"])
 
 
 def test_doctor_fails_with_4_if_docker_is_required_but_missing(tmp_path):
@@ -28,7 +28,7 @@ def test_doctor_advises_no_chown_of_a_directory_that_all_users_share(tmp_path):
     with become_ordinary_user("common/notes", of_root=["common"], mode=0o1777) as directory:
         done = votesync(directory / "common", "doctor", "--json", code=4, DOCKER_HOST=nowhere)
     rows = {row["name"]: row for row in map(json.loads, done.stdout.splitlines())}
-    assert rows["directory"]["mend"] == "Use a directory of your own."
+    assert rows["directory"]["fix"] == "Use a directory of your own."
 
 
 def test_auto_falls_back_to_the_local_engine_with_a_message(tmp_path):

@@ -71,7 +71,7 @@ def test_a_failed_run_whose_nodes_wrote_no_file_fails(run):
 @pytest.mark.parametrize(("result", "verdict"), [("FAIL", "FAIL"), ("INCONCLUSIVE", "PASS")])
 def test_only_a_failure_of_chaos_overrules_verify(run, result, verdict):
     assert collect_verdicts(run) == {"PASS"}
-    add_check(run, "chaos", {"verdict": result, "seed": 3, "wrong": ["node 1 exited"], "record": "/home/me/x"})
+    add_check(run, "chaos", {"verdict": result, "seed": 3, "violations": ["node 1 exited"], "record": "/home/me/x"})
     assert collect_verdicts(run) == {verdict}
     assert read_verdict(run).by == ("chaos" if verdict == "FAIL" else "verify")
     assert "/home" not in (run / store.VERDICT).read_text("utf-8")

@@ -98,10 +98,24 @@ def test_facts_of_0_17_0_tell_the_kind_of_test_by_the_required_delays(tmp_path, 
 
 def test_facts_of_0_17_0_keep_the_clauses_of_their_broken_rules(tmp_path):
     facts = make_facts()
-    facts["file"].pop("rule_names", None)
     facts["file"]["broken_rules"] = ["a round is not sorted"]
     [row] = read_stored_verdict(tmp_path, chaos=[{"facts": facts}]).chaos
     assert list(RunFacts.from_json(row["facts"]).file.broken_rules.values()) == ["a round is not sorted"]
+
+
+@pytest.mark.parametrize("command", ["verify", "chaos"])
+def test_facts_of_0_19_0_keep_the_names_of_their_broken_rules(tmp_path, command):
+    facts = make_facts()
+    facts["file"] |= {"broken_rules": ["a round is not sorted"], "rule_names": ["order"]}
+    [row] = getattr(read_stored_verdict(tmp_path, **{command: [{"facts": facts}]}), command)
+    assert RunFacts.from_json(row["facts"]).file.broken_rules == {"order": "a round is not sorted"}
+
+
+def test_chaos_of_0_19_0_keeps_the_reasons_for_its_verdict(tmp_path):
+    stored = {"verdict": "FAIL", "seed": 3, "wrong": ["node 1 exited"], "doubts": ["too few messages"]}
+    verdict = read_stored_verdict(tmp_path, chaos=[stored])
+    assert verdict.rows[0]["detail"] == "with seed 3: node 1 exited"
+    assert verdict.chaos[0]["inconclusive_reasons"] == ["too few messages"]
 
 
 @pytest.mark.parametrize(

@@ -286,7 +286,7 @@ def test_the_report_as_json_is_one_valid_object(model):
     assert again["messages"] == 8
     assert again["wait"]["p99"] == model.wait.p99
     assert again["verdict"][-1]["verdict"] == "PASS"
-    assert "svg" not in str([key for moment in again["moments"] for key, value in moment.items() if value])
+    assert "svg" not in str([key for moment in again["highlights"] for key, value in moment.items() if value])
 
 
 @pytest.mark.parametrize(
