@@ -86,14 +86,8 @@ def connected(directory, config):
 # --- building and inspecting images ---
 
 
-@pytest.mark.parametrize(
-    ("script", "reason"),
-    [
-        ("echo 'ERROR: failed to solve: no session'; exit 1", "no session"),
-        ("exit 0", "its result is not on this engine"),
-    ],
-)
-def test_the_classic_builder_takes_over_from_buildkit(fake, tmp_path, progress, script, reason):
+def prepare_buildkit(fake, tmp_path, script):
+    """Return a generated project, and install a docker command with buildx whose build ends with this script."""
     announce = "echo '#5 [2/5] WORKDIR /opt'"
     docker = tmp_path / "bin/docker"
     docker.write_text(f'#!/bin/sh\n[ "$1" = buildx ] && exec echo v0.30\n{announce}; {announce}; {script}\n', "utf-8")
@@ -102,9 +96,22 @@ def test_the_classic_builder_takes_over_from_buildkit(fake, tmp_path, progress, 
     project = generated(tmp_path, image=name)
     write_context(project.build.context)
     fake.on("GET", "/images/python:3.12-slim/json", {"Id": "sha256:0"})
+    return project
+
+
+def test_a_failure_of_buildkit_is_reported_without_another_build(fake, tmp_path):
+    project = prepare_buildkit(fake, tmp_path, "echo 'ERROR: failed to solve: no session'; exit 1")
+    with connected(tmp_path, {}) as api, pytest.raises(EnvironmentFault, match=r"could not build \S+: no session") as raised:
+        ensure_images(api, project)
+    assert "DOCKER_BUILDKIT=0" in raised.value.hint
+    assert "/build" not in fake.sent
+
+
+def test_the_classic_builder_builds_if_the_docker_command_uses_another_engine(fake, tmp_path, progress):
+    project = prepare_buildkit(fake, tmp_path, "exit 0")
     with connected(tmp_path, {}) as api:
         ensure_images(api, project)
-    note = f"note: BuildKit could not build {name}: {reason}. Trying the classic builder."
+    note = f"note: BuildKit has built {image_name('python:3.12-slim')} on another engine. Using the classic builder."
     assert progress[1:] == ["Step 2/5: WORKDIR /opt", note]
     assert "/build" in fake.sent
 

@@ -20,6 +20,8 @@ BASE_IMAGE_HINT = (
     " (`docker images` lists them)"
 )
 
+_WITHOUT_BUILDKIT_HINT = "Fix the cause, or set DOCKER_BUILDKIT=0 to use the classic builder."
+
 # Where a pattern has two alternatives, the first is Docker's text and the second is Podman's.
 _STEP = re.compile(r"^(?:Step |(?:\[\d+/\d+\] )?STEP )(\d+)/(\d+) ?: (\S.*)", re.MULTILINE)
 _LAYER = re.compile(r"^(?: --->|-->) ([0-9a-f]{11,64})$", re.MULTILINE)
@@ -86,26 +88,13 @@ def read_buildkit_step(line: str) -> BuildStep | None:
     return BuildStep(int(match[1]), int(match[2]), match[3], line) if match else None
 
 
-class BuildKitUnusable(EnvironmentFault):
-    """BuildKit has failed before the first instruction, for example because it cannot fetch the image in `# syntax=`."""
-
-
-class InvalidDockerfile(BuildKitUnusable):
-    """BuildKit cannot parse the Dockerfile."""
-
-
-def read_buildkit_reason(output: ToolOutput) -> str:
-    """Return why BuildKit has failed, without the instruction that it quotes."""
-    return _BUILDKIT_PREFIX.sub("", output.last_line)
-
-
 def explain_buildkit_failure(output: ToolOutput, name: str, build: Build) -> VotesyncError:
     """Return the error for a failed build of `docker build` or Compose. If an instruction has failed, print its output."""
-    reason = read_buildkit_reason(output)
+    reason = _BUILDKIT_PREFIX.sub("", output.last_line)  # without the instruction that it quotes
     match = _FAILED_BUILDKIT_STEP.search(output.text)
     if match is None:
-        error_class = InvalidDockerfile if _PARSE_ERROR.search(reason) else BuildKitUnusable
-        return error_class(f"BuildKit could not build {name}: {reason}.", f"Check {build.dockerfile_path}.")
+        hint = f"Fix {build.dockerfile_path}." if _PARSE_ERROR.search(reason) else _WITHOUT_BUILDKIT_HINT
+        return EnvironmentFault(f"BuildKit could not build {name}: {reason}.", hint)
     step_output = output.text[match.start() :].partition("\n------")[0]
     print_last_lines("build", step_output)
     step = BuildStep(int(match[1]), int(match[2]), match[3], step_output)

@@ -16,11 +16,8 @@ from votesync_cli.advice import quote_word
 from votesync_cli.cluster.engines.docker.images.build import BASE_IMAGE_HINT, build_image, build_with_buildkit
 from votesync_cli.cluster.engines.docker.images.build_context import context_files, image_name, is_standalone_dockerfile
 from votesync_cli.cluster.engines.docker.images.build_output import (
-    BuildKitUnusable,
     BuildStep,
-    InvalidDockerfile,
     explain_buildkit_failure,
-    read_buildkit_reason,
 )
 from votesync_cli.cluster.engines.docker.images.buildkit import (
     NeedsBuildKit,
@@ -72,7 +69,6 @@ class ImageBuilder:
     def __init__(self, api: APIClient, project: ComposeProject) -> None:
         self._api = api
         self._project = project
-        self._accepts_prebuilt = True
         self._reader = SourceReader(api)
         self._record = read_image_record(project.state_dir)
 
@@ -122,22 +118,8 @@ class ImageBuilder:
     def build_all(self, groups: Sequence[tuple[_Recipe, list[str]]]) -> None:
         """Bring these images up to date. A Dockerfile of the user's goes to BuildKit, or to the classic builder without it."""
         with_buildkit = not all(recipe.content for recipe, _ in groups) and has_buildkit(self._api)
-        try:
-            for recipe, names in groups:
-                self._ensure_built(recipe, names, with_buildkit=with_buildkit and not recipe.content)
-        except BuildKitUnusable as error:
-            self.build_without_buildkit(groups, error)
-
-    def build_without_buildkit(self, groups: Sequence[tuple[_Recipe, list[str]]], failure: BuildKitUnusable | None) -> None:
-        """Bring these images up to date with the classic builder, because BuildKit is missing or has ended with a `failure`."""
-        if failure is not None:
-            print_note(f"{failure.message} Trying the classic builder.")
-        self._accepts_prebuilt = not isinstance(failure, InvalidDockerfile)  # an older image would hide the mistake
-        try:
-            for recipe, names in groups:
-                self._ensure_built(recipe, names, with_buildkit=False)
-        except NeedsBuildKit as error:
-            raise failure or error from None
+        for recipe, names in groups:
+            self._ensure_built(recipe, names, with_buildkit=with_buildkit and not recipe.content)
 
     def _ensure_built(self, recipe: _Recipe, names: Sequence[str], *, with_buildkit: bool) -> None:
         """Build an image unless one is known to be up to date, and move the other names to it."""
@@ -176,7 +158,7 @@ class ImageBuilder:
     def _accept_prebuilt(self, build: Build, names: Sequence[str], error: NeedsBuildKit) -> None:
         """Use the images that BuildKit has built under these names. If there are none, raise an error for all of the names."""
         images = [find_image(self._api, name) for name in names]
-        if not self._accepts_prebuilt or not all(image and is_from_buildkit(self._api, image) for image in images):
+        if not all(image and is_from_buildkit(self._api, image) for image in images):
             raise NeedsBuildKit(build, names, error.reason) from None
         print_note(f"{error.message} So {names[0]} is used as BuildKit has built it, without any edit since.")
 
@@ -196,16 +178,17 @@ class ImageBuilder:
         return steps
 
     def _build_our_dockerfile(self, name: str, recipe: _Recipe) -> list[BuildStep]:
-        """Build it with BuildKit, which is faster, or else with the classic builder, which also explains a failure."""
+        """Build it with BuildKit, which is faster, or with the classic builder if BuildKit does not build for this engine."""
         base = find_image(self._api, recipe.build.args["BASE_IMAGE"]) or {}
         labels = {CONTENT_LABEL: recipe.content, BASE_LABEL: hash_variables(base)}
         if has_buildkit(self._api):
             output = build_with_buildkit(self._project, name, recipe.build, labels)
+            if output.has_failed:
+                raise explain_buildkit_failure(output, name, recipe.build)
             # The docker command may be a wrapper that builds on another engine.
-            if not output.has_failed and read_label(find_image(self._api, name) or {}, CONTENT_LABEL) == recipe.content:
+            if read_label(find_image(self._api, name) or {}, CONTENT_LABEL) == recipe.content:
                 return []
-            reason = read_buildkit_reason(output) if output.has_failed else "its result is not on this engine"
-            print_note(f"BuildKit could not build {name}: {reason}. Trying the classic builder.")
+            print_note(f"BuildKit has built {name} on another engine. Using the classic builder.")
         return build_image(self._api, self._project, name, recipe.build, labels)
 
     def _build_users_dockerfile(self, name: str, build: Build, *, with_buildkit: bool) -> list[BuildStep]:

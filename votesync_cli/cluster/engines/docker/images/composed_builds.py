@@ -14,7 +14,6 @@ from docker.api.client import APIClient
 
 from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
 from votesync_cli.cluster.engines.docker.images.build_output import (
-    BuildKitUnusable,
     explain_buildkit_failure,
     read_buildkit_step,
 )
@@ -152,26 +151,19 @@ def _build(api: APIClient, project: ComposeProject, compose: ComposeTool, target
     """Build the images, and return those that Compose has built."""
     if not targets:
         return []
-    failure = None
     if has_buildkit(api):
         targets = _fetch_bases(api, project, targets)
-        try:
-            _build_with_compose(api, project, compose, targets)
-        except BuildKitUnusable as error:
-            failure = error
-        else:
-            return targets
+        _build_with_compose(api, project, compose, targets)
+        return targets
     readable = {service.image for service in project.services if service.build is not None}
     sources = {target.title: target.image for target in targets if target.image in readable}
     rest = [target for target in targets if target.title not in sources]
-    if failure and rest:
-        raise failure
     builder = ImageBuilder(api, project)
     groups = builder.group_by_recipe()
     for _, names in groups:  # a job may have the build of a node
         names.extend(each.image for each in targets if each.image not in readable and sources.get(each.title) in names)
     if sources:
-        builder.build_without_buildkit(groups, failure)
+        builder.build_all(groups)
     _build_with_compose(api, project, compose, rest)
     return rest
 
