@@ -55,7 +55,7 @@ class Injection:
 class FaultRule:
     """A rule for the links from `sources` to `targets`, or for nodes themselves. Without `left_ms`, it lasts until healed.
 
-    Versions up to 0.6.0 report no `injection`; `old_faults` finds it.
+    A rule from `ctl fault`, or in a log of 0.6.0 or older, has no `injection`; `old_faults` finds it.
     """
 
     kind: str

@@ -26,7 +26,6 @@ from votesync_cli.cluster.engines.node_status import (
     no_response_reason,
     observe_nodes,
     query_after_election,
-    query_node_statuses,
     wait_for_client_ports,
 )
 from votesync_cli.cluster.engines.polling import query_in_parallel
@@ -92,7 +91,7 @@ def inject_fault(
     words = join_display_names(words, project.all_service_names)
     words = [_NAME.sub(lambda name: project.to_service_name(name[0]), word) for word in words]
     parsed = parse_fault(words, nodes, lambda role: resolve_role(engine, project, role))
-    _check_support(engine, project, parsed.kind)
+    _check_support(project, parsed.kind)
     new = FaultRule.parse(identify_requests(parsed)[0])
     # Listing the faults takes a request to each node, which a fault with an amount does not need: it never replaces another.
     earlier = _EarlierFaults({}, {}, {}) if new.amount_text else _find_replaced_faults(engine, project, new)
@@ -195,8 +194,8 @@ def _describe_time_left(fault: FaultRule) -> str:
     return "" if fault.left_ms is None else f", which would have ended {fault.expiry_text}"
 
 
-def _check_support(engine: Engine, project: ComposeProject, kind: str) -> None:
-    """Make sure that all nodes can take this kind of fault, so that it is not applied to some of them only.
+def _check_support(project: ComposeProject, kind: str) -> None:
+    """Make sure that the nodes can take this kind of fault.
 
     Raises: CommandFailed.
     """
@@ -206,20 +205,10 @@ def _check_support(engine: Engine, project: ComposeProject, kind: str) -> None:
         raise CommandFailed(
             "Fault injection is off.", f"Turn it on with {format_command('up --faults')}; the cluster keeps its data."
         )
-    if not FAULT_KINDS[kind].controls_timer:
-        return
-    if not project.node_kind.is_built_in:
+    if FAULT_KINDS[kind].controls_timer and not project.node_kind.is_built_in:
         raise CommandFailed(
             "votesync cannot control the election timers of your own nodes.",
             f"To make the others time out, cut a node off: {format_command('fault cut 0')}.",
-        )
-    statuses = query_node_statuses(engine, project, RESPONSE_TIMEOUT_S)
-    # The versions that have these faults are those that report `voted_for`.
-    outdated = [node.node for node in statuses if node.has_answered and not node.report.reports_vote]
-    if outdated:
-        raise CommandFailed(
-            f"The older version of votesync on {format_nodes(outdated)} cannot hold or force election timers.",
-            f"Upgrade the nodes with {format_command('up')}; the cluster keeps its data.",
         )
 
 
@@ -280,15 +269,9 @@ def send_to_all_nodes(
     if requests[0].get("injection", {}).get("replaces"):
         is_replaced = partial(FaultRule.is_replaced_by, new=FaultRule.parse(requests[0]))
 
-    def send(name: str, request: Request) -> dict[str, Any]:
-        reply = ask_node(engine, project, name, dict(request), RESPONSE_TIMEOUT_S)
-        if reply.get("ok") is not True and "injection" in request:  # nodes up to 0.6.0 refuse this field
-            return send(name, {key: value for key, value in request.items() if key != "injection"})
-        return reply
-
     def ask(name: str) -> list[dict[str, Any]]:
         heal = _list_heal_requests(engine, project, name, is_replaced) if is_replaced else []
-        return [send(name, request) for request in (*requests, *heal)]
+        return [ask_node(engine, project, name, dict(request), RESPONSE_TIMEOUT_S) for request in (*requests, *heal)]
 
     # A stopped node does not get the new fault. It loses a partition that has ended, but keeps a fault that is only repeated.
     is_partition = "groups" in requests[0].get("injection", {})
@@ -378,7 +361,7 @@ def _is_any(_: FaultRule) -> bool:
 
 
 def heal_one_fault(engine: Engine, project: ComposeProject, identity: str, title: str) -> FaultDone:
-    """Heal the fault whose injection has this id. Nodes up to 0.6.0 know no ids, so their faults are found by the title."""
+    """Heal the fault whose injection has this id. A fault from `ctl fault` has no id, and is found by its title."""
     answers, _ = _ask_running(engine, project, lambda name: _fetch_rules(engine, project, name))
     old_rules = UnnamedRules()
     reports = [(node, FaultRule.parse(row)) for node, rows in answers.items() for row in rows]

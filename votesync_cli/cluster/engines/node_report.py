@@ -49,7 +49,7 @@ class NodeReport:
     """What a node has told about itself. None means that it has not told.
 
     `role_name` is the node's own word, which may be one of another algorithm, and `role` is that word if it is one of Raft's.
-    `reports_leader`, `reports_vote` and `reports_turns` tell a null `leader`, `voted_for` and `holder` from an absent one.
+    `reports_leader` and `reports_turns` tell a null `leader` and `holder` from an absent one.
     `writer` is the node that has the current turn, and `peers` has the node's own names for its peers.
     `reports_connections` is True if it says for each of them whether it is connected.
     """
@@ -63,7 +63,6 @@ class NodeReport:
     term: int | None = None
     leader: int | None = None
     reports_leader: bool = False
-    reports_vote: bool = False
     decided: int | None = None
     last: int | None = None
     written: int | None = None
@@ -105,7 +104,6 @@ def decode_report(answer: Mapping[str, Any]) -> NodeReport:
         term=_decode_integer(answer.get("term")),
         leader=_decode_integer(answer.get("leader")),
         reports_leader=_has_nullable(answer, "leader", int),
-        reports_vote=_has_nullable(answer, "voted_for", int),
         decided=_decode_integer(answer.get("decided")),
         last=_decode_integer(answer.get("last")),
         written=_decode_integer(answer.get("written")),

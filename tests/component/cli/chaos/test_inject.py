@@ -12,7 +12,7 @@ from votesync_cli.errors import CommandFailed
 
 @pytest.fixture
 def lab(project):
-    return MemoryEngine(project, project.nodes, leader=3, voted_for=3)
+    return MemoryEngine(project, project.nodes, leader=3)
 
 
 def fault(lab: MemoryEngine, project: ComposeProject, *words: str) -> tuple[str, ...]:
@@ -109,7 +109,7 @@ def test_healing_one_fault_leaves_an_equal_one(lab, project):
     assert {row["injection"]["id"] for row in inject.active_faults(lab, project).rows} == {second}
 
 
-def test_a_fault_of_nodes_that_know_no_ids_is_healed_by_its_title(lab, project):
+def test_a_fault_without_an_id_is_healed_by_its_title(lab, project):
     for words in ("delay 1 80ms", "delay 2 80ms"):
         inject.send_to_all_nodes(lab, project, parse_fault(words.split(), range(5), None).requests)
     inject.heal_one_fault(lab, project, "unnamed-0", "delay 80 ms on every link of 1")

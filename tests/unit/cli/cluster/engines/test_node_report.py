@@ -125,7 +125,6 @@ def test_a_full_answer_is_decoded():
         term=3,
         leader=0,
         reports_leader=True,
-        reports_vote=True,
         decided=40,
         last=41,
         written=900,
