@@ -1,6 +1,7 @@
 """People who stored something with a released version: today's version reads all of it, and their nodes go on with it."""
 
 import json
+import shutil
 import tarfile
 
 import pytest
@@ -76,6 +77,7 @@ QUICK += ["bd30f9c/standalone"]
 QUICK += ["689299e/standalone"]
 QUICK += ["f4cb647/standalone"]
 QUICK += ["eeb9791/standalone"]
+TOO_OLD = {f"{commit}/standalone" for commit in COMMITS.values() if commit not in select_releases("0.15.0").values()}
 
 
 def mark_first_and_last_as_smoke(names):
@@ -123,9 +125,11 @@ def test_a_recorded_run_is_verified_explained_drawn_and_reported(name, tmp_path)
     "name",
     [*mark_first_and_last_as_smoke(KILLED), *QUICK, *(pytest.param(name, marks=pytest.mark.long) for name in REMOVED)],
 )
-def test_a_stored_project_goes_on(name, tmp_path):
+def test_a_stored_project_goes_on(name, tmp_path, tmp_path_factory):
     directory = unpack(name, tmp_path)
     before = _file(directory)
+    if name in TOO_OLD:
+        _follow_refusal_of_old_source(directory, tmp_path_factory.mktemp("empty"))
     try:
         votesync(directory, "up", "--engine", "local", "--timeout", "180")
         votesync(directory, "send", "written by today's version")
@@ -136,6 +140,17 @@ def test_a_stored_project_goes_on(name, tmp_path):
         assert b"written by today's version" in after[len(before) :]
     finally:
         votesync(directory, "down", "--no-keep", code=None)
+
+
+def _follow_refusal_of_old_source(directory, empty):
+    refusal = votesync(directory, "up", "--engine", "local", code=2).stderr
+    assert "but this version needs 0.15.0 or later" in refusal
+    assert "run `votesync generate --standalone` in an empty directory" in refusal
+    votesync(directory, "verify")
+    votesync(directory, "down")
+    votesync(empty, "generate", "--standalone")
+    shutil.rmtree(directory / "node_runtime")
+    shutil.move(empty / "node_runtime", directory)
 
 
 def test_a_recorded_run_still_names_its_failed_clients(tmp_path):

@@ -11,6 +11,7 @@ import typer
 from votesync_cli.advice import ProjectFlags, advise_for
 from votesync_cli.cluster.engines.any_engine import restore_records
 from votesync_cli.cluster.engines.context import in_current_directory, open_engine, warn_of_project_above
+from votesync_cli.cluster.project.node_source import require_supported_source
 from votesync_cli.cluster.project.spec import format_option
 from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.commands.options import ClusterOptions, ForceOption, parse_timeout, starting_option
@@ -100,6 +101,7 @@ def _show_plan(
     """Return what `up` would change, and print a note if it would refuse."""
     draft = draft_compose_file(global_options, cluster, force=force, fresh=fresh)
     project = draft.project
+    require_supported_source(project.source_dir)
     with open_engine(global_options, project) as engine:
         if not fresh and restore_records(engine, project):
             return _show_plan(global_options, cluster, force=force, fresh=fresh, wait=wait)

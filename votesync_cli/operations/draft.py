@@ -64,7 +64,6 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations import lost_settings
 from votesync_cli.operations.lost_settings import LostFile
 from votesync_cli.operations.rendering import render_project
-from votesync_cli.operations.standalone import warn_if_clone_cannot_start
 from votesync_cli.progress import Notice, is_showing_steps, print_note, print_warning
 from votesync_cli.result import plural
 
@@ -270,8 +269,6 @@ def _render_draft(global_options: GlobalOptions, facts: DraftFacts, settings: Ma
     _warn_of_overridden_options(project, spec, facts.requested)
     if facts.old_text is None and (warning := describe_different_images(project)):
         print_warning(warning)
-    if spec.first not in (None, spec.nodes) and text != facts.old_text:
-        warn_if_clone_cannot_start(project)
     reset = _find_reset_settings(facts.stored, spec, facts.requested) if facts.from_defaults else {}
     author = facts.author if project.file.exists() else None
     return ComposeDraft(

@@ -8,7 +8,7 @@ from pathlib import Path
 from node_runtime import __version__
 from node_runtime.file_system import is_inside
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
-from votesync_cli.advice import format_command, quote_word
+from votesync_cli.advice import quote_word
 from votesync_cli.cluster.engines.docker.images.build_context import STANDALONE_DOCKERFILE
 from votesync_cli.cluster.project.compose.file import template_file
 from votesync_cli.cluster.project.compose.sources import FILE_NAMES
@@ -65,16 +65,6 @@ def require_source(directory: Path) -> None:
         raise UsageError(
             f"This project is standalone, but {relative_to_cwd(directory / PACKAGE)} is missing.",
             "Restore it, or repeat the command that generated this project, with all of its options.",
-        )
-
-
-def warn_if_clone_cannot_start(project: ComposeProject) -> None:
-    """Warn if a resized project has the source of version 0.7.0, whose nodes do not read FRESH_PEERS."""
-    package = project.source_dir and project.source_dir / PACKAGE
-    if package and package.is_dir() and not (package / "first_members.py").exists():
-        print_warning(
-            f"With this older {PACKAGE}, a clone of the resized project would not start all nodes."
-            f" Before you hand it in, run {format_command('down')} and {format_command('up --fresh')}."
         )
 
 

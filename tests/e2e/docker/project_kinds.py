@@ -83,6 +83,10 @@ class User:
         (self.context / "Dockerfile").write_text(recipe, "utf-8")
         return recipe
 
+    def edit_source(self):
+        with (self.cluster.directory / "node_runtime/__init__.py").open("a") as file:
+            file.write('EDITED = "yes"\n')
+
     def override_build(self, build):
         """Give all nodes a build. In the file of 0.7.0, that of the first service is enough."""
         self.override({node: {"build": build} for node in (NODES[:1] if self.release == "0.7.0" else NODES)})
@@ -145,8 +149,7 @@ def name_standalone_image(user):
     else:
         user.override({NODES[0]: {"image": name, "build": {"context": "."}}})
     user.start()
-    with (user.cluster.directory / "node_runtime/__init__.py").open("a") as file:
-        file.write('EDITED = "yes"\n')
+    user.edit_source()
 
 
 def clone_override(user):

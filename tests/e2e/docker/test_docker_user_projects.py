@@ -7,6 +7,7 @@ started with the last release. `make long` starts all kinds with each release si
 
 import json
 import os
+import shutil
 from itertools import product
 
 import pytest
@@ -23,7 +24,7 @@ from tests.e2e.docker.docker_cluster import (
 )
 from tests.e2e.docker.project_kinds import KINDS, UP, User
 from tests.released.user_projects import LAST_RELEASES, NODES
-from tests.released.versions import LAST_RELEASE, code_of, select_releases
+from tests.released.versions import LAST_RELEASE, ROOT, code_of, select_releases
 from tests.support.waiting import LIMIT, until
 from votesync_cli.cluster.engines.docker.images.build_context import image_name
 
@@ -40,13 +41,23 @@ FOR_EVERY_CHANGE = [
 # In these kinds, the first node runs an image of the user, which `up` does not upgrade.
 WITH_SOURCE_OF_RELEASE = {"whole project as context", "renamed image", "clone"}
 REFUSED_BY_RELEASE = {("comment", "0.7.0", "up")}  # it took the override's MESSAGES for a new option for an edited file
+TOO_OLD = LAST_RELEASES.keys() - select_releases("0.15.0").keys()
+# In these kinds, an image of the user has the release's node. `up` refuses one that is too old, which has a test of its own.
+WITH_IMAGE_OF_RELEASE = {"renamed image", *(kind for kind in KINDS if kind.startswith("ours and"))}
+REFUSED_TODAY = set(product(WITH_IMAGE_OF_RELEASE, TOO_OLD, ("up", "compose")))
 FAILS_WITH_MIXED_USERS = {f"0.{minor}.0" for minor in range(7, 14)}
 PRODUCT = product(KINDS, select_releases("0.7.0"), ("up", "compose"))
-ROWS = sorted({*FOR_EVERY_CHANGE, *PRODUCT, ("comment", "0.6.0", "up")} - REFUSED_BY_RELEASE)
+ROWS = sorted({*FOR_EVERY_CHANGE, *PRODUCT, ("comment", "0.6.0", "up")} - REFUSED_BY_RELEASE - REFUSED_TODAY)
 TABLE = [
     pytest.param(*row, marks=() if row in FOR_EVERY_CHANGE else pytest.mark.long, id="-".join(row).replace(" ", "_"))
     for row in ROWS
 ]
+SOURCE_IN_WORKING_DIR = """\
+FROM {base}
+RUN command -v python || ln -s "$(command -v python3)" /usr/local/bin/python
+WORKDIR /app
+COPY node_runtime node_runtime
+"""
 # The fields of `docker inspect` in which the keys of the table arrive.
 HOST_FIELDS = "Memory", "PidsLimit", "ReadonlyRootfs", "ExtraHosts", "UsernsMode"
 CONFIG_FIELDS = "Cmd", "User", "WorkingDir"
@@ -122,6 +133,11 @@ def test_up_takes_over_a_project_that_compose_or_a_release_has_started(user, kin
     prebuilt = {tag: find_image_id(tag) for tag in user.prebuilt}
     if kind == "clone":
         (cluster.directory / "compose.yml").unlink()
+    if kind == "named standalone image" and release in TOO_OLD:
+        assert f"node_runtime is from votesync {release}" in cluster.cli(*UP, code=2).stderr
+        shutil.rmtree(cluster.directory / "node_runtime")
+        shutil.copytree(ROOT / "node_runtime", cluster.directory / "node_runtime")
+        user.edit_source()
 
     with count_fewest_running(cluster, NODES) as fewest:
         cluster.cli(*UP)
@@ -147,3 +163,28 @@ def test_up_takes_over_a_project_that_compose_or_a_release_has_started(user, kin
     assert list_checked_rules(cluster) >= rules | {"framing", "no-loss"}
     cluster.cli("down", "--no-keep")
     assert {tag: find_image_id(tag) for tag in user.prebuilt} == prebuilt
+
+
+@pytest.mark.parametrize(("release", "starter"), [("0.14.0", "up")])
+def test_an_image_with_a_node_that_is_too_old_is_refused_until_it_is_built_again(user):
+    cluster = user.cluster
+    user.generate()
+    shutil.copytree(user.code / "node_runtime", user.context / "node_runtime")
+    recipe = SOURCE_IN_WORKING_DIR.format(base=cluster.variables["VOTESYNC_BASE_IMAGE"])
+    image = user.build("mine", recipe)
+    user.override({NODES[1]: {"image": image}})
+    user.start()
+    ids = list_container_ids(cluster)
+
+    refusal = cluster.cli(*UP, code=2).stderr
+    assert f"The node_runtime in the image {image} is from votesync 0.14.0" in refusal
+    assert list_container_ids(cluster) == ids
+    cluster.cli("down", "--no-keep")
+    written = cluster.output.read_bytes()
+
+    shutil.rmtree(user.context / "node_runtime")
+    shutil.copytree(ROOT / "node_runtime", user.context / "node_runtime")
+    user.build("mine", recipe)
+    cluster.cli(*UP)
+    cluster.cli("send", "--node", "1", "after the upgrade")
+    assert cluster.output.read_bytes().startswith(written)

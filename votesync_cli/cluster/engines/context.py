@@ -23,6 +23,7 @@ from votesync_cli.cluster.project.compose_reading import find_current_compose
 from votesync_cli.cluster.project.declared_file import recall_declared_file
 from votesync_cli.cluster.project.journal_place import Place, locate_journals
 from votesync_cli.cluster.project.loading import load_project
+from votesync_cli.cluster.project.node_source import require_supported_source
 from votesync_cli.cluster.project.ownership import require_own_state
 from votesync_cli.cluster.project.project_files import protect_state_dir
 from votesync_cli.cluster.project.services import ComposeProject, Service
@@ -245,6 +246,8 @@ def open_project(global_options: GlobalOptions, *, only_reads: bool = False) -> 
     Raises: UsageError, ComposeFileError, EnvironmentFault.
     """
     project = read_project(global_options)
+    if not only_reads:
+        require_supported_source(project.source_dir)
     with open_engine(global_options, project, only_reads=only_reads) as engine:
         try:
             if not project.paths.members.exists() and restore_records(engine, project):

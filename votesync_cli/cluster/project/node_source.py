@@ -10,13 +10,17 @@ from typing import NamedTuple
 
 from node_runtime import __file__ as _PACKAGE_FILE
 from node_runtime import __version__
-from votesync_cli.errors import EnvironmentFault
+from votesync_cli.advice import ProjectFlags, format_command
+from votesync_cli.errors import EnvironmentFault, UsageError
 
 DOCKERFILE = "Dockerfile"
 PACKAGE = "node_runtime"
 LINE_FORM_FILE = f"{PACKAGE}/protocol/blocks.py"  # renders the lines of the shared file
+VERSION_FILE = f"{PACKAGE}/__init__.py"
+OLDEST_SUPPORTED = "0.15.0"  # on the local engine, an older node cannot find a member that is added or replaced
 
 _MAX_NAMED_FILES = 3
+_RELEASE = re.compile(r"\d{1,9}\.\d{1,9}\.\d{1,9}")
 _VERSION = re.compile(rb'^__version__ = "(.*)"', re.MULTILINE)
 
 
@@ -75,8 +79,38 @@ def find_source_edits(directory: Path | None) -> SourceEdits:
         return SourceEdits()
     own = {path: data.splitlines() for path, data in read_source(directory).items()}
     files = tuple(path for path, data in read_installed_source().items() if own.get(path) != data.splitlines())
-    version = _VERSION.search(b"\n".join(own.get(f"{PACKAGE}/__init__.py", ())))
+    version = _VERSION.search(b"\n".join(own.get(VERSION_FILE, ())))
     return SourceEdits(files, is_other_version=version is not None and version[1] != __version__.encode())
+
+
+def require_supported_source(directory: Path | None) -> None:
+    """Refuse the source in a standalone project's directory if it is too old for this version of votesync.
+
+    Raises: UsageError, EnvironmentFault.
+    """
+    if directory is not None:
+        text = read_files(directory, [directory / VERSION_FILE]).get(VERSION_FILE, b"")
+        remedy = f"Run {format_command('down')}, which keeps the data, and replace {PACKAGE} with a new copy"
+        require_supported_version(text, f"This project's {PACKAGE}", remedy)
+
+
+def require_supported_version(text: bytes, subject: str, remedy: str) -> None:
+    """Refuse the source whose `VERSION_FILE` has this text, if that names a release before `OLDEST_SUPPORTED`.
+
+    Raises: UsageError.
+    """
+    found = _VERSION.search(text)
+    version = found[1].decode(errors="replace") if found else ""
+    if _RELEASE.fullmatch(version) and _split_version(version) < _split_version(OLDEST_SUPPORTED):
+        generate = format_command("generate --standalone", ProjectFlags())  # without the options that select this project
+        raise UsageError(
+            f"{subject} is from votesync {version}, but this version needs {OLDEST_SUPPORTED} or later.",
+            f"{remedy}. To get one, run {generate} in an empty directory. It has none of your edits.",
+        )
+
+
+def _split_version(version: str) -> list[int]:
+    return [int(number) for number in version.split(".")]
 
 
 def hash_files(files: Mapping[str, bytes]) -> str:

@@ -8,6 +8,7 @@ from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project import journals, removal
 from votesync_cli.cluster.project.needed_calls import require_needed_calls
+from votesync_cli.cluster.project.node_source import require_supported_source
 from votesync_cli.cluster.project.services import BUILT_IN, ComposeProject
 from votesync_cli.cluster.project.state import Intent, ProjectState
 from votesync_cli.errors import CommandFailed
@@ -27,6 +28,7 @@ def choose_intent(engine: Engine, *, fresh: bool, wait: bool) -> Intent:
 
 def check_data(engine: Engine, project: ComposeProject, before: Sequence[ServiceState], intent: Intent) -> list[removal.Move]:
     """Make sure that the nodes can continue with the shared file and the journals, or return how these are moved aside."""
+    require_supported_source(project.source_dir)
     require_mounted_paths(project.services)
     diagnosis = diagnose_project(engine, project, observed=before)
     diagnosis.require(intent)

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import contextlib
 import dataclasses
-import json
 import os
 import shutil
 import signal
@@ -317,8 +316,6 @@ class LocalEngine(Engine, Processes):
         lifecycle = self._load_lifecycle(project, strict=True)
         record = lifecycle.get_record(name)
         lifecycle.require_state(name, "running")
-        if "add" in request:  # nodes before 0.15.0 dial the address that this request puts into the log
-            request = json.loads(address_rewriter(lifecycle.state.ports)(json.dumps(request)))
         try:
             return admin_client.send_request(record.environment["DATA_DIR"], request, timeout)
         except TimeoutError:

@@ -104,11 +104,30 @@ def open_image(api: APIClient, image_id: str) -> Iterator[str]:
         api.remove_container(container, v=True)
 
 
-def _read_image_source(api: APIClient, image_id: str) -> Source:
-    archive = b""
+def read_image_file(api: APIClient, image_id: str, path: str) -> bytes:
+    """Return the content of a regular file in an image, or no bytes if it has none at this absolute path.
+
+    Raises: EnvironmentFault.
+    """
+    data = _read_archive(api, image_id, path)
+    if not data:
+        return b""
+    with tarfile.open(fileobj=io.BytesIO(data)) as archive:
+        member = archive.getmembers()[0]
+        file = archive.extractfile(member) if member.isfile() else None
+        return file.read() if file else b""
+
+
+def _read_archive(api: APIClient, image_id: str, path: str) -> bytes:
+    """Return a path of an image as a tar archive, or no bytes if it does not exist."""
     with translate_sdk_errors("read the source in the image", ignore=[404]), open_image(api, image_id) as container:
-        chunks, _ = api.get_archive(container, SOURCE_DIR)
-        archive = b"".join(chunks)
+        chunks, _ = api.get_archive(container, path)
+        return b"".join(chunks)
+    return b""
+
+
+def _read_image_source(api: APIClient, image_id: str) -> Source:
+    archive = _read_archive(api, image_id, SOURCE_DIR)
     return _unpack_source(archive) if archive else Source({})
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -10,8 +11,11 @@ from docker.api.client import APIClient
 from votesync_cli.cluster.engines.docker.containers import Summary
 from votesync_cli.cluster.engines.docker.images.builder import ImageBuilder, ensure_present, list_declared_builds
 from votesync_cli.cluster.engines.docker.images.composed_images import EqualImages
+from votesync_cli.cluster.engines.docker.images.content import read_image_file
 from votesync_cli.cluster.engines.docker.images.identity import find_image, find_images, identify_image
-from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.node_kinds import is_runtime_command
+from votesync_cli.cluster.project.node_source import PACKAGE, VERSION_FILE, require_supported_version
+from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.progress import print_note
 
@@ -21,7 +25,8 @@ _FUTURE_IMAGE = "future"  # stands for the ID of an image that has yet to be bui
 def ensure_images(api: APIClient, project: ComposeProject, containers: Sequence[Summary] = ()) -> dict[str, str]:
     """Make sure that the images of all services exist and are up to date, and return their identities by their names.
 
-    `containers` are those that exist. Raises: EnvironmentFault if there is no suitable base image, or the engine cannot build.
+    `containers` are those that exist. Raises: EnvironmentFault if there is no suitable base image, or the engine cannot build;
+    UsageError if an image has a node that is too old.
     """
     pull_own_images(api, project)
     builder = ImageBuilder(api, project)
@@ -34,7 +39,27 @@ def ensure_images(api: APIClient, project: ComposeProject, containers: Sequence[
         images.restore()
     names = _list_image_names(project)
     present = find_images(api, names)
-    return {name: identify_image(api, present.get(name) or _pull_missing_image(api, project, name)) for name in names}
+    found = {name: present.get(name) or _pull_missing_image(api, project, name) for name in names}
+    if not project.node_kind.is_hand_written:
+        ours = {name for recipe, built in groups if recipe.content for name in built}
+        _require_supported_images(api, [service for service in project.services if service.image not in ours], found)
+    return {name: identify_image(api, image) for name, image in found.items()}
+
+
+def _require_supported_images(api: APIClient, services: Sequence[Service], images: Mapping[str, Mapping[str, Any]]) -> None:
+    """Refuse an image in which one of these services would run a `node_runtime` that is too old.
+
+    Only a package in the working directory is known to be the one that runs, because `python -m` looks there first.
+    """
+    paths = set()
+    for service in services:
+        directory = service.working_dir or (images[service.image].get("Config") or {}).get("WorkingDir")
+        path = posixpath.join(directory or "/", VERSION_FILE)
+        if is_runtime_command(service.command) and service.find_mount(path) is None:
+            paths.add((service.image, path))
+    for name, path in sorted(paths):
+        text = read_image_file(api, images[name]["Id"], path)
+        require_supported_version(text, f"The {PACKAGE} in the image {name}", "Build that image again with a new copy")
 
 
 def pull_own_images(api: APIClient, project: ComposeProject) -> None:
