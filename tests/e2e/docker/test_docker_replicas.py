@@ -7,6 +7,15 @@ from tests.support.cli import votesync
 from tests.support.waiting import until
 
 NODE = "trap 'echo stopped >> /data/log; exit' TERM; echo started >> /data/log; while :; do sleep 600 & wait; done"
+CRASHES_ON_REQUEST = """
+import os, socket, time
+print("started", file=open("/data/log", "a"), flush=True)
+request = "/data/" + socket.gethostname()
+while not os.path.exists(request):
+    time.sleep(0.05)
+os.remove(request)
+raise KeyError("no such account")
+"""
 
 
 def test_a_failed_replica_of_compose_does_not_shield_the_others(make_cluster, base_image):
@@ -42,3 +51,25 @@ def test_a_failed_replica_of_compose_does_not_shield_the_others(make_cluster, ba
     assert "Your nodes do not report" in votesync(cluster.directory, "status", code=1, **cluster.variables).stdout
     votesync(cluster.directory, "down", **cluster.variables)
     assert log.read_text("utf-8").count("stopped") == 5
+
+
+def test_verify_sees_the_restart_of_any_replica_also_after_down(make_cluster, base_image):
+    cluster = make_cluster("restarted")
+    data = cluster.directory / "data"
+    data.mkdir(parents=True)
+    node = {"image": base_image, "command": ["python3", "-c", CRASHES_ON_REQUEST], "volumes": ["./data:/data"], "scale": 2}
+    services = {"peer": node | {"restart": "on-failure", "stop_signal": "SIGKILL"}}
+    (cluster.directory / "compose.yml").write_text(yaml.safe_dump({"services": services}), "utf-8")
+    (cluster.directory / ".env").write_text("VOTESYNC_OUTPUT=data/log\n", "utf-8")
+    (data / "log").touch()
+    cluster.compose("up", "-d", program=find_installed_compose())
+    last = max(containers(cluster.name))
+    (data / docker("inspect", "--format", "{{.Config.Hostname}}", last).strip()).touch()
+    until(lambda: (data / "log").read_text("utf-8").count("started") == 3, "the last replica has started again")
+
+    def run(*words):
+        return votesync(cluster.directory, *words, quotes_errors=True, **cluster.variables).stdout
+
+    assert "KeyError: 'no such account'" in run("verify")
+    run("down")
+    assert "KeyError: 'no such account'" in run("verify", "--run", "latest")

@@ -324,24 +324,8 @@ def test_the_local_engine_names_the_variable_as_the_reason_for_its_refusal(tmp_p
 @pytest.mark.parametrize(("code", "chosen"), [(0, "2"), (3, "1")])
 def test_a_replica_that_exits_after_it_was_listed_ends_the_service_only_if_it_has_failed(code, chosen):
     first, second = ({"State": "running", "Status": "Up", "Labels": {NUMBER: number}} for number in "12")
-    first = update_state(first, {"State": {"Status": "exited", "ExitCode": code}})
+    first = update_state(first, {"Status": "exited", "ExitCode": code})
     assert choose_replica([first, second], prefers_failed=True)["Labels"][NUMBER] == chosen
-
-
-@pytest.mark.parametrize(
-    ("states", "chosen"),
-    [
-        pytest.param(("running", "running"), "2", id="both run"),
-        pytest.param(("exited", "exited"), "2", id="both have finished"),
-        pytest.param(("running", "exited"), "1", id="the service has not finished while the other one runs"),
-    ],
-)
-def test_a_replica_does_not_hide_that_another_one_was_restarted(states, chosen):
-    replicas = [
-        update_state({"Labels": {NUMBER: number}}, {"State": {"Status": state}, "RestartCount": restarts})
-        for number, state, restarts in zip("12", states, (0, 1), strict=True)
-    ]
-    assert choose_replica(replicas, prefers_failed=True)["Labels"][NUMBER] == chosen
 
 
 def test_wait_fails_if_a_node_has(lab):

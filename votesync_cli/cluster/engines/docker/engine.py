@@ -469,7 +469,7 @@ class DockerEngine(Engine, Containers, Processes):
     ) -> ServiceState | None:
         """Return the state of the service that has these containers, or None if it is neither a node nor a client."""
         inspections = {each["Id"]: self._api.inspect_container(each["Id"]) for each in replicas}
-        replicas = [labels.update_state(each, inspections[each["Id"]]) for each in replicas]
+        replicas = [labels.update_state(each, inspections[each["Id"]]["State"]) for each in replicas]
         summary = labels.choose_replica(replicas, prefers_failed=bool(project.declared_file))
         name = labelled_service(summary)
         reachable = self._shares_kernel and not self.rootless
@@ -483,7 +483,9 @@ class DockerEngine(Engine, Containers, Processes):
         if not (state and replicas[1:]):
             return state
         pids = [(labels.name_replica(each), inspections[each["Id"]]["State"]["Pid"]) for each in replicas]
-        return replace(state, replica_pids=tuple(pids), replica_states=tuple(each["State"] for each in replicas))
+        states = tuple(each["State"] for each in replicas)
+        restarts = sum(each.get("RestartCount") or 0 for each in inspections.values())
+        return replace(state, replica_pids=tuple(pids), replica_states=states, restarts=restarts)
 
     def logs(
         self,
@@ -511,6 +513,8 @@ class DockerEngine(Engine, Containers, Processes):
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
         if kept := self._find_kept_logs(project, [name]):
             return read_log_file(kept[name])
+        if any(node.name == name and node.replicas > 1 for node in project.nodes):
+            return (f"{each.line}\n".encode(errors="replace") for each in self.logs(project, [name], follow=False, since=None))
         return raw_log(name, lambda: self._finder.act_on(project, name, partial(request_log, self._api)))
 
     def _find_kept_logs(self, project: ComposeProject, names: Sequence[str]) -> dict[str, Path]:

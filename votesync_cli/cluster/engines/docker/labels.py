@@ -203,27 +203,23 @@ def name_replica(summary: Mapping[str, Any]) -> str:
     return f"{labelled_service(summary)}#{summary['Labels'].get(NUMBER)}"
 
 
-def update_state(summary: Mapping[str, Any], inspected: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a summary with the state and the restarts of a later inspection. The container may have exited meanwhile."""
-    state = inspected["State"]
+def update_state(summary: Mapping[str, Any], state: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a summary with the `state` of a later inspection. The container may have exited since it was listed."""
     status = f"Exited ({state.get('ExitCode', 0)})" if state["Status"] == "exited" else summary.get("Status")
-    return {**summary, "State": state["Status"], "Status": status, "RestartCount": inspected.get("RestartCount")}
+    return {**summary, "State": state["Status"], "Status": status}
 
 
 def choose_replica(summaries: Iterable[Mapping[str, Any]], *, prefers_failed: bool = False) -> Mapping[str, Any]:
     """Return the container that stands for a service: one that runs, then the one with the lowest number, then the newest.
 
     With `prefers_failed`, one that has exited with another code than 0 comes first, so that the others do not hide that.
-    For the same reason, one that its `restart` policy has started again counts before the number does.
     """
 
-    def rank(summary: Mapping[str, Any]) -> tuple[bool, bool, bool, int, int]:
+    def rank(summary: Mapping[str, Any]) -> tuple[bool, bool, int, int]:
         number = str((summary.get("Labels") or {}).get(NUMBER, ""))
         is_running = summary.get("State") in {"running", "paused"}
         has_failed = summary.get("State") == "exited" and not str(summary.get("Status")).startswith("Exited (0)")
-        was_restarted = bool(summary.get("RestartCount"))
-        position = -int(number) if number.isdecimal() else -1
-        return prefers_failed and has_failed, is_running, prefers_failed and was_restarted, position, summary.get("Created", 0)
+        return prefers_failed and has_failed, is_running, -int(number) if number.isdecimal() else -1, summary.get("Created", 0)
 
     return max(summaries, key=rank)
 
