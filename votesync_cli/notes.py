@@ -88,11 +88,14 @@ def list_separate_lines(notes: Iterable[Note]) -> tuple[tuple[str, str], ...]:
 
 def align_table(table: Table) -> list[str]:
     """Return the lines of a table, for a message that is only text."""
+    from rich.cells import cell_len  # only now, so that commands start quickly
+
     rows = [tuple(map(str.upper, table.columns)), *table.rows]
     columns = []
     for name, cells in zip(table.columns, zip(*rows, strict=True), strict=True):
-        width = max(map(len, cells))
-        columns.append([cell.rjust(width) if name in table.right else cell.ljust(width) for cell in cells])
+        width = max(map(cell_len, cells))
+        padded = [(cell, " " * (width - cell_len(cell))) for cell in cells]
+        columns.append([padding + cell if name in table.right else cell + padding for cell, padding in padded])
     return ["  ".join(cells).rstrip() for cells in zip(*columns, strict=True)]
 
 
