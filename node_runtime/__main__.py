@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import sys
 
-USAGE = """usage: python -m node_runtime node | links | client [send … | full-speed] | bench …
+USAGE = """usage: python -m node_runtime node | links | client [full-speed] | bench …
        | ctl status|health|fault|faults|heal … | supervise COMMAND…"""
 
 
@@ -45,10 +45,6 @@ def main(argv: list[str]) -> int:
         from node_runtime.net import admin_client
 
         return admin_client.main(arguments)
-    if command == "client" and arguments[:1] == ["send"]:
-        from node_runtime.load import send
-
-        return send.main(arguments[1:])
     if command == "client":
         from node_runtime.load import batch
 

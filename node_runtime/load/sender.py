@@ -40,8 +40,8 @@ class SendJob:
     """In which session to send. Nobody has used the name of one that `is_new`.
 
     Without `first`, the writer chooses the numbers, and leaves a name that another writer uses. With it, that is the number of
-    the first line, and a second run with the same lines writes none of them twice; with `match_time`, their times have to be
-    the same too. `timeout` is how many seconds may pass without an acknowledgement.
+    the first line, and a second run with the same lines writes none of them twice. `timeout` is how many seconds may pass
+    without an acknowledgement.
 
     A session that `is_recorded` has a history across its runs, like a named session of the library.
     """
@@ -50,8 +50,6 @@ class SendJob:
     first: int | None = None
     timeout: float = math.inf
     is_new: bool = False
-    match_time: bool = False
-    window: int = WINDOW
     timeout_hint: str = "is a majority of the nodes running? If it is gone for good, see `votesync recover`"
     is_recorded: bool = False
 
@@ -99,10 +97,10 @@ class _SendSettings(LogSettings):
 
     def create_session(self, writer: int) -> Session:
         job = self._job
-        options: dict[str, Any] = {"window": job.window, "patience_s": _PATIENCE_S, "needs_offsets": True}
+        options: dict[str, Any] = {"window": WINDOW, "patience_s": _PATIENCE_S, "needs_offsets": True}
         if job.first is None:
             return Session(job.session, 0 if job.is_new else None, writer=writer, follows_leader=False, **options)
-        return Session(job.session, job.first - 1, invoked=self.earlier_run.invoked, match_time=job.match_time, **options)
+        return Session(job.session, job.first - 1, invoked=self.earlier_run.invoked, **options)
 
     def home_node_index(self, session: str, count: int) -> int:
         return 0

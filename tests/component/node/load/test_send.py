@@ -1,11 +1,8 @@
-"""`Sender`, `client send` and the routes of `send`: each line is written once, with a history if the session is its own."""
+"""`Sender` and the routes of `send`: each line is written once, with a history if the session is its own."""
 
 import asyncio
 import contextlib
 import json
-import subprocess
-import sys
-from functools import partial
 
 import pytest
 
@@ -66,13 +63,6 @@ async def test_promise_2_lines_resent_with_the_same_numbers_are_written_once():
         assert [reply["seq"] for reply in replies] == [1, 2, 1, 2, 3]
 
 
-async def test_a_repeated_run_that_matches_times_does_not_take_the_line_of_another_writer_for_its_own():
-    async with FakeNode() as node:
-        await send(node, SendJob("job"), b"same\n")
-        (reply,) = await send(node, SendJob("job", first=1, match_time=True), b"same\n", time=900)
-        assert (reply["ok"], "has another message" in reply["error"]) == (False, True)
-
-
 async def test_send_reports_a_missing_ack():
     async with FakeNode() as node:
         node.is_deciding = False
@@ -122,15 +112,6 @@ async def test_a_history_that_cannot_be_written_is_a_warning(tmp_path, capsys):
 
 
 ODD = "a\rb\nc\u2028d\ne\r\nf\n"  # four lines: nothing but a line feed ends one
-
-
-async def test_each_line_of_standard_input_has_one_reply():
-    async with FakeNode() as node:
-        words = ["-m", "node_runtime", "client", "send", "--node", str(node.address)]
-        client = partial(subprocess.run, [sys.executable, *words], input=ODD.encode(), capture_output=True, check=False)
-        sent = await asyncio.to_thread(client)
-        assert sorted(json.loads(line)["ok"] for line in sent.stdout.splitlines()) == [False, False, True, True]
-        assert (texts(node), sent.returncode) == (["e", "f"], 1)
 
 
 async def test_with_access_a_refused_line_does_not_change_the_numbers_of_those_that_follow(tmp_path):

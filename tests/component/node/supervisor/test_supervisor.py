@@ -14,6 +14,8 @@ from typing import Any, cast
 
 import pytest
 
+import votesync
+from node_runtime.net.admin_client import short_socket_path
 from node_runtime.protocol.blocks import SEPARATOR, render_block
 from node_runtime.protocol.config import TLS_VARIABLES
 from node_runtime.supervisor.port import MAX_CONNECTIONS
@@ -148,9 +150,10 @@ def test_a_node_answers_through_it_and_its_files_can_be_copied(begin, tmp_path):
                 return False
 
         until(is_healthy, "the node is healthy")
-        words = ["client", "send", "--session", "s", "--node", f"0=127.0.0.1:{client}", "--timeout", str(LIMIT)]
-        sent = link.ask("run", b"hello\n", LIMIT, command=words)
-        assert (sent.header["code"], json.loads(sent.body)["ok"]) == (0, True), sent
+        with votesync.open(f"127.0.0.1:{client}") as log:
+            log.append("hello")
+        status = link.ask("run", timeout=LIMIT, command=["ctl", "status"])
+        assert (status.header["code"], json.loads(status.body)["role"]) == (0, "leader"), status
         link.ask("stop")
         for remote in mirror.remote_files(link):
             mirror.fetch_file(link, remote, tmp_path / "copy" / remote.name)
@@ -239,12 +242,14 @@ def test_it_serves_its_own_files_and_programs_only(begin, tmp_path, request_):
         link.ask(str(request_.pop("op")), **request_)
 
 
-def test_a_program_that_takes_too_long_is_given_up(begin):
+def test_a_program_that_takes_too_long_is_given_up(begin, tmp_path):
     port = begin(sys.executable, "-c", TALKER)
-    nowhere = free_port()
-    words = ["client", "send", "--session", "s", "--node", f"0=127.0.0.1:{nowhere}", "--timeout", "30"]
-    with connect_supervisor("127.0.0.1", port, "toy", None) as link, pytest.raises(TimedOut):
-        link.ask("run", b"hello\n", 0.5, command=words)
+    with socket.socket(socket.AF_UNIX) as silent, short_socket_path(str(tmp_path)) as path:
+        silent.bind(path)
+        silent.listen()
+        words = ["ctl", "status", "--data-dir", str(tmp_path), "--timeout", str(LIMIT)]
+        with connect_supervisor("127.0.0.1", port, "toy", None) as link, pytest.raises(TimedOut):
+            link.ask("run", timeout=0.5, command=words)
 
 
 def test_without_certificates_it_does_not_listen_to_other_machines(begin):
