@@ -42,6 +42,9 @@ DIFFERENT_PROJECTS = {
         "0.7.0-override-own_build-first",
         "0.7.0-override-own_build-all",
     ],
+    "A `build` without a context extends the generated one. In 0.7.0, Compose failed, as it looked for a Dockerfile in `.`.": [
+        f"0.7.0-override-{change}-{target}" for change in ("build", "build_args") for target in ("second", "all")
+    ],
 }
 
 

@@ -37,11 +37,11 @@ from votesync_cli.cluster.engines.existing import ExistingServices, find_existin
 from votesync_cli.cluster.project.compose.assumed_roles import describe_assumed_roles
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.file import Authorship, authorship, read_text, render
+from votesync_cli.cluster.project.compose.images import describe_different_images
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, FILE_NAMES, ComposeSources
 from votesync_cli.cluster.project.journals import find_marked_cluster, initial_member_count, is_compacted
 from votesync_cli.cluster.project.loading import load_project
 from votesync_cli.cluster.project.node_kinds import names_custom_node
-from votesync_cli.cluster.project.old_images import describe_different_images
 from votesync_cli.cluster.project.project_files import (
     invoking_user,
 )
@@ -261,13 +261,13 @@ def _render_draft(global_options: GlobalOptions, facts: DraftFacts, settings: Ma
     """Return a generated file with the options merged into these `settings`, and print the notes and warnings for it."""
     sources = compose_sources(global_options)
     spec = _make_spec(global_options, facts, settings)
-    text, project = render_project(global_options, sources, spec, fresh=facts.fresh)
+    text, project = render_project(sources, global_options.project, spec)
     if facts.is_pinned and text != facts.old_text:
-        sources = _choose_file_beside(global_options, sources)
-        text, project = render_project(global_options, sources, replace(spec, pinned=False), fresh=facts.fresh)
+        sources = replace(_choose_file_beside(global_options, sources), upgraded=project.upgraded_overrides)
+        text, project = render_project(sources, global_options.project, replace(spec, pinned=False))
     _print_notes(project)
     _warn_of_overridden_options(project, spec, facts.requested)
-    if facts.old_text is None and (warning := describe_different_images(project)):
+    if spec.nodes != facts.stored.get("nodes") and (warning := describe_different_images(project)):
         print_warning(warning)
     reset = _find_reset_settings(facts.stored, spec, facts.requested) if facts.from_defaults else {}
     author = facts.author if project.file.exists() else None

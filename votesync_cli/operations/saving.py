@@ -61,9 +61,19 @@ def write_compose_file(draft: ComposeDraft) -> None:
             with replace_atomically(backup, original=path) as copy:
                 shutil.copyfile(path, copy)
             print_progress(f"Kept the old file as {backup.name}.")
+        _write_upgraded_overrides(project)  # first, since the old file is what shows that they need it
         write_file(path.resolve(), draft.text)  # resolved, so that a symlink is not replaced
         line = f"{'Wrote' if draft.author is None else 'Rewrote'} {path.name} ({plural(len(project.nodes), 'node')})."
         report_step(ProgressStep("file", path.name, "written", "done"), line)
+
+
+def _write_upgraded_overrides(project: ComposeProject) -> None:
+    for path, text in project.upgraded_overrides.items():
+        write_file(path.resolve(), text)
+        print_note(
+            f"Converted {path.name}, because each service now has a `build` of its own. Its old text is a comment at its end."
+            " If you change the number of nodes or clients, add or remove their entries there."
+        )
 
 
 def create_service_files(project: ComposeProject) -> None:

@@ -83,7 +83,7 @@ class CertificateAuthority:
         Raises: EnvironmentFault.
         """
         files = self._ensure_certificate(f"node_{node}", identity_uri(self._cluster, "node", node))
-        _copy_secret(self.read_token_file, Path(files.key).parent)  # directories of earlier versions lack it
+        _copy_secret(self.read_token_file, Path(files.key).parent)  # the directory may exist without it
         return files
 
     def client_certificate(self, client: int) -> TlsFiles:

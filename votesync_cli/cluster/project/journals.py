@@ -235,7 +235,7 @@ def _is_locked(directory: Path | None) -> bool:
 def _read_member_counts(state_dir: Path) -> list[int]:
     """Return the current and the initial number of nodes, as `record_member_count` wrote them.
 
-    A record that the journals contradict counts as lost. 0.12.0 could overwrite it with the size of another file.
+    A record that the journals contradict counts as lost.
     """
     try:
         counts = [int(word) for word in StatePaths(state_dir).members.read_text(encoding="ascii").split()]

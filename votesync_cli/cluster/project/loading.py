@@ -2,14 +2,20 @@
 
 from __future__ import annotations
 
-from votesync_cli.cluster.project.compose.file import load, read_project_name
+from collections.abc import Mapping
+from dataclasses import replace
+from pathlib import Path
+
+from votesync_cli.cluster.project.compose.file import load, read_project_name, read_text
 from votesync_cli.cluster.project.compose.sources import ComposeSources
 from votesync_cli.cluster.project.compose_reading import complete_with_compose, retry_with_compose
 from votesync_cli.cluster.project.declared_file import recall_declared_file
 from votesync_cli.cluster.project.first_members import resolve_fresh_peers
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.upgrade import is_one_builder_replaced, upgrade_overrides
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import ComposeFileError, UsageError
+from votesync_cli.programs import find_compose
 
 
 def load_project(
@@ -47,4 +53,18 @@ def _read_files(sources: ComposeSources, name: str | None, text: str | None) -> 
         parsed = load(sources, name, text)
     except ComposeFileError as error:
         return retry_with_compose(error, sources, name, text)
+    if text is not None and (upgraded := _upgrade_overrides(sources, text)):  # after the first reading, whose errors name lines
+        parsed = load(replace(sources, upgraded=upgraded), name, text)
     return complete_with_compose(parsed, sources, name, text)
+
+
+def _upgrade_overrides(sources: ComposeSources, text: str) -> Mapping[Path, str]:
+    """Return the texts that override files need in order to keep their meaning when `text` replaces the main file."""
+    if len(sources.files) > 1 and sources.main.exists():
+        with suppress_and_log(ComposeFileError):  # a main file that cannot be read has given them no meaning
+            old_text = read_text(sources.main)
+            if is_one_builder_replaced(old_text, text):
+                _, version = find_compose()
+                overrides = {path: read_text(path) for path in sources.files[1:]}
+                return upgrade_overrides(old_text, text, overrides, can_reset=not version.startswith("1."))
+    return {}

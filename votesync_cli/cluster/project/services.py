@@ -295,6 +295,7 @@ class ComposeProject:
     start_notes: tuple[str, ...] = ()  # those of the notes that do not apply if Compose creates the services
     warnings: tuple[str, ...] = ()  # mistakes that Compose accepts; commands that create services print them
     overrides: tuple[Path, ...] = ()  # the files that take precedence over `file`
+    upgraded_overrides: Mapping[Path, str] = field(default_factory=dict)  # their texts, where those on the disk are outdated
     converts_windows_paths: bool = False  # COMPOSE_CONVERT_WINDOWS_PATHS, from the shell or from `.env`
     python_image: str = DEFAULT_BASE_IMAGE  # VOTESYNC_BASE_IMAGE, from the same places
     other_services: tuple[str, ...] = ()  # not part of the cluster; like the next two, they are not in `services`

@@ -46,6 +46,7 @@ from votesync_cli.cluster.project.project_files import (
 from votesync_cli.cluster.project.recovery import RecoveryDir
 from votesync_cli.cluster.project.services import JOURNAL_DIR, ComposeProject, Service
 from votesync_cli.cluster.project.state import Intent
+from votesync_cli.cluster.project.upgrade import list_earlier_staged_dirs
 from votesync_cli.cluster.project.uploads import link_or_copy
 from votesync_cli.errors import CheckFailed
 from votesync_cli.global_options import GlobalOptions
@@ -138,7 +139,7 @@ def _clear_staging(project: ComposeProject) -> None:
     removal.delete_data(project, staging.path)
     for node in project.nodes:
         staged = _staged_dir(project, node)
-        for path in filter(os.path.exists, (staged, _ready_dir(staged), *_list_earlier_staged_dirs(project, node))):
+        for path in filter(os.path.exists, (staged, _ready_dir(staged), *_find_other_staged_dirs(project, node))):
             remove_tree(path)
     make_directory(staging.histories)
 
@@ -165,11 +166,9 @@ def _ready_dir(staged: Path) -> Path:
     return staged.with_name(f"{staged.name}-ready")
 
 
-def _list_earlier_staged_dirs(project: ComposeProject, node: Service) -> list[Path]:
-    """Return the other places in which versions up to 0.10.0 have left a prepared journal, perhaps on the wrong disk."""
-    data_dir = data_dir_of(node).resolve()
-    paths = [RecoveryDir(project).path / node.name, project.paths.data / "recovered" / node.name]
-    paths.append(data_dir.with_name(f"{data_dir.name}-recovered"))
+def _find_other_staged_dirs(project: ComposeProject, node: Service) -> list[Path]:
+    """Return the other places that have a prepared journal of a node, perhaps on the wrong disk."""
+    paths = list_earlier_staged_dirs(RecoveryDir(project).path, project.paths.data, data_dir_of(node).resolve(), node.name)
     return [path for path in paths if os.path.isdir(path) and not is_same_path(path, _staged_dir(project, node))]
 
 
@@ -262,7 +261,7 @@ def _install_journal(project: ComposeProject, node: Service, old: Path) -> None:
     data_dir = data_dir_of(node).resolve()
     staged = _staged_dir(project, node)
     ready = _ready_dir(staged)
-    for earlier in _list_earlier_staged_dirs(project, node):
+    for earlier in _find_other_staged_dirs(project, node):
         _move_across_disks(earlier, staged)
         _chown_tree(staged, service_user(node))
     if staged.exists():

@@ -25,6 +25,7 @@ def prepare_file_rollback(draft: ComposeDraft, previous: ComposeProject) -> Call
         return lambda is_fresh_start=False: None
     older_backup = draft.choose_older_backup()
     contents = {path: _read_if_present(path) for path in (project.file.resolve(), draft.backup, older_backup)}
+    contents |= {path.resolve(): _read_if_present(path) for path in project.upgraded_overrides}
     had_journals = journals.initial_member_count(project.state_dir) is not None
 
     def restore_files(*, is_fresh_start: bool = False) -> None:

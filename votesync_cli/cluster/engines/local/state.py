@@ -22,6 +22,7 @@ from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines.local.processes import find_log_directory, find_marked_processes, make_marker
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_error, translate_os_errors
 from votesync_cli.cluster.project.services import Role
+from votesync_cli.cluster.project.upgrade import upgrade_process_record
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import EnvironmentFault
 
@@ -139,7 +140,5 @@ def _from_json(data: Any) -> LocalState:
 
 
 def _record_from_json(row: dict[str, Any]) -> ServiceRecord:
-    # Older versions wrote more about a process than its pid.
-    pids = {part: row[part]["pid"] if isinstance(row[part], dict) else row[part] for part in ("own", "supervisor")}
     user = tuple(row["user"]) if row["user"] else None
-    return ServiceRecord(**{**row, **pids, "command": tuple(row["command"]), "user": user})
+    return ServiceRecord(**{**upgrade_process_record(row), "command": tuple(row["command"]), "user": user})

@@ -31,7 +31,7 @@ from votesync_cli.cluster.project.compose.yaml_nodes import (
     USE_PLAIN_SPACES,
     parse_documents,
 )
-from votesync_cli.cluster.project.old_versions import remove_version_guard
+from votesync_cli.cluster.project.upgrade import upgrade_settings
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import ComposeFileError
 
@@ -106,7 +106,7 @@ class ComposeDocument:
     def settings(self) -> Mapping[str, Any]:
         """The content of `x-votesync`; nothing if it is not a mapping."""
         settings = self.data.get("x-votesync")
-        return remove_version_guard(settings) if isinstance(settings, dict) else {}
+        return upgrade_settings(settings) if isinstance(settings, dict) else {}
 
     def locate(self, path: KeyPath) -> tuple[str, int]:
         """Return the file and line of the value at `path`, or of its nearest ancestor that exists."""

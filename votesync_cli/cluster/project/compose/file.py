@@ -34,7 +34,6 @@ from votesync_cli.cluster.project.compose.validation import (
 from votesync_cli.cluster.project.compose.variables import UnsetVariable, substitute_variables
 from votesync_cli.cluster.project.declared_file import IGNORED_NOTE
 from votesync_cli.cluster.project.node_source import hash_files, read_source
-from votesync_cli.cluster.project.old_versions import add_version_guard
 from votesync_cli.cluster.project.services import (
     LOG_DRIVER,
     LOG_OPTIONS,
@@ -109,16 +108,11 @@ def _renderer() -> Callable[..., str]:
     return environment.from_string(template_file().read_text(encoding="utf-8")).render
 
 
-def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = False, builders: Collection[str] = ()) -> str:
+def render(spec: ClusterSpec, *, is_exposed: bool = False) -> str:
     """Return the text of the compose file for this cluster.
 
-    If other machines can reach the cluster (`is_exposed`), reads without a token are turned off. `is_compacted` says that the
-    journals have already deleted their first rounds, whatever `spec.keep` is now. If there are `builders`, only these
-    services have `build`, and all services run one image, as in the files of 0.7.0.
+    If other machines can reach the cluster (`is_exposed`), reads without a token are turned off.
     """
-    settings = spec.settings()
-    if is_compacted or spec.keep == "recent" or spec.generation > 0:
-        settings = add_version_guard(settings)
     per_node = ["ID", "PORT", "CLUSTER_PORT"]  # the variables that differ from node to node
     if spec.has_links:
         environments = [spec.custom_node_environment(node) for node in range(spec.nodes)]
@@ -132,12 +126,11 @@ def render(spec: ClusterSpec, *, is_exposed: bool = False, is_compacted: bool = 
     body = _renderer()(
         spec=spec,
         image=_format_project_image(spec),
-        builders=builders,
         shared_dir=SHARED_DIR_NAME,
         paths=StatePaths.of(Path()),
         log_driver=LOG_DRIVER,
         log_options=LOG_OPTIONS,
-        settings=settings,
+        settings=spec.settings(),
         node_command=spec.node_command,
         node_environment={name: value for name, value in environments[0].items() if name not in per_node},
         client_environment={name: value for name, value in spec.client_environment(0).items() if name != "ID"},
@@ -176,7 +169,8 @@ def load(sources: ComposeSources, project: str | None = None, text: str | None =
 
     Raises: UsageError if there is no such file, ComposeFileError if one is invalid, EnvironmentFault if it cannot be read.
     """
-    texts = [read_text(sources.main) if text is None else text, *map(read_text, sources.files[1:])]
+    overrides = [sources.upgraded.get(path) or read_text(path) for path in sources.files[1:]]
+    texts = [read_text(sources.main) if text is None else text, *overrides]
     name = _resolve_name(sources, project, texts)
     environment = {**sources.environment, "COMPOSE_PROJECT_NAME": name}
     try:
@@ -298,6 +292,7 @@ def _build_project(
         inactive_services=roles.inactive,
         switched_off=roles.switched_off,
         overrides=sources.files[1:],
+        upgraded_overrides=sources.upgraded,
         is_found=sources.is_found,
         converts_windows_paths=environment.get("COMPOSE_CONVERT_WINDOWS_PATHS", "").lower() in _TRUE,
         node_kind=roles.kind,

@@ -20,12 +20,12 @@ _SHARED_SETTINGS = "x-service"  # the section of a generated file that all of vo
 
 
 def is_generated_name(project: ComposeProject, image: str) -> bool:
-    """Return whether this is one of the tags that votesync generates for a project, since 0.7.0."""
+    """Return whether this is one of the tags that votesync generates for a project."""
     names = "|".join(re.escape(str(name)) for name in (project.name, project.settings.get("cluster", project.name)))
     return bool(re.fullmatch(rf"{IMAGE_REPOSITORY}:({_HASH}|standalone)-({names})(\.({_GENERATED_SERVICE}))?", image))
 
 
-def read_shared_settings(source: ComposeDocument) -> Mapping[str, Any]:
+def _read_shared_settings(source: ComposeDocument) -> Mapping[str, Any]:
     """Return what a generated file says about the image of all of its services."""
     shared = source.merge({_SHARED_SETTINGS: dict.fromkeys(("build", "image", "pull_policy"), True)}).get(_SHARED_SETTINGS)
     return shared if isinstance(shared, dict) else {}
@@ -48,7 +48,7 @@ def _names_own_image(source: ComposeDocument, project: ComposeProject, service: 
     """Return whether the user has named an image for a service, and the service's `build` was not written for that name."""
     if service.build is None or is_generated_name(project, service.image):
         return False
-    shared = read_shared_settings(source)
+    shared = _read_shared_settings(source)
     if is_tag_of_all_projects(shared, service.image):
         return False
     if not source.merge_service(service.name, {"image": True}).get("image"):
@@ -77,3 +77,34 @@ def _forbids_pull(source: ComposeDocument, service: Service) -> bool:
 def _is_image_overridden(source: ComposeDocument, project: ComposeProject, service: str) -> bool:
     paths = [("services", service, key) for key in ("image", "build")]
     return any(source.locate(path)[0] != project.file.name for path in paths)
+
+
+def describe_different_images(project: ComposeProject) -> str:
+    """Return a warning if an override gives only some nodes another image."""
+    if project.settings.get("node_image") or not project.overrides_images:
+        return ""
+    compared = list(project.nodes)
+    if project.links is not None:  # with nodes of the user's own, this is the first service
+        is_changed_alone = all(_has_generated_build(project, node) for node in project.nodes)
+        compared = [project.links, *compared] if is_changed_alone else compared
+    first, *others = compared
+    different = [service.name for service in others if not _has_same_image(project, service, first)]
+    if not different:
+        return ""
+    files = " or ".join(file.name for file in project.overrides)
+    more = f" and {len(different) - 1} more" if len(different) > 1 else ""
+    return (
+        f"With {files}, {first.name} runs another image than {different[0]}{more}."
+        " If they are to run the same one, give each of them that `build` or `image`."
+    )
+
+
+def _has_generated_build(project: ComposeProject, service: Service) -> bool:
+    if service.build is None or service.name in project.with_own_image:
+        return False
+    return service.build.context == (project.directory if project.settings.get("standalone") else project.managed_context)
+
+
+def _has_same_image(project: ComposeProject, one: Service, other: Service) -> bool:
+    are_built = one.build is not None and project.with_own_image.isdisjoint({one.name, other.name})
+    return one.image == other.image or (are_built and one.build == other.build)

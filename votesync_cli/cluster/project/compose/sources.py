@@ -8,7 +8,7 @@ from __future__ import annotations
 import codecs
 import os
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from node_runtime.file_system import is_same_path
@@ -45,6 +45,7 @@ class ComposeSources:
     is_in_parent: bool = False
     is_found: bool = False
     is_composed: bool = True  # False if votesync is known to create the containers itself, and so has to run the nodes' jobs
+    upgraded: Mapping[Path, str] = field(default_factory=dict)  # texts that stand for the content of override files
 
     @property
     def main(self) -> Path:

@@ -1,4 +1,4 @@
-"""Whose an image name is follows from the compose files alone, and a rewrite keeps the form that an override needs."""
+"""Whose an image name is follows from the compose files alone."""
 
 import json
 import os
@@ -9,6 +9,7 @@ from pathlib import PurePosixPath
 import pytest
 
 from tests.support.cli import votesync
+from tests.support.old_forms import render_with_one_builder
 from tests.support.projects import generated
 from votesync_cli import system
 from votesync_cli.cluster.engines.docker.images.buildkit import copy_dockerfile, has_here_document
@@ -29,7 +30,7 @@ SIZE = "--nodes", "2", "--clients", "1"
 def write_project(directory, override, *, is_old=False, edit=("", ""), **settings):
     """Write a compose file of today's form, or of that of 0.7.0, with an edit and an override. Return the project."""
     spec = ClusterSpec(cluster="lab", image=IMAGE, nodes=2, clients=1, **settings)
-    text = render(spec, builders=[FIRST] if is_old else ())
+    text = render_with_one_builder(spec) if is_old else render(spec)
     assert edit[0] in text
     (directory / "compose.yml").write_text(text.replace(*edit, 1), "utf-8")
     (directory / "compose.override.yml").write_text(json.dumps({"services": override}), "utf-8")
@@ -89,25 +90,6 @@ def test_only_a_pull_policy_beside_the_name_forbids_the_pull(tmp_path):
     assert {name.partition(":")[0] for name in project.never_pulled} == {"renamed", "forbids"}
 
 
-@pytest.mark.parametrize(
-    ("override", "builders"),
-    [
-        ({FIRST: {"mem_limit": "1g"}, "database": {"image": "postgres"}}, [FIRST, SECOND, CLIENT]),
-        ({CLIENT: {"image": "mine"}}, [FIRST]),
-        ({CLIENT: {"image": "mine", "command": "my-program"}}, [FIRST]),
-        ({FIRST: {"build": {"no_cache": True}}}, [FIRST]),
-        ({FIRST: {"build": {"context": "nodes"}}, CLIENT: {"image": "mine", "build": "client"}}, [FIRST, CLIENT]),
-        ({FIRST: {"image": "mine"}}, [FIRST, SECOND]),
-    ],
-    ids=str,
-)
-def test_the_old_form_is_kept_while_an_override_sets_an_image_or_a_build(tmp_path, override, builders):
-    write_project(tmp_path, override, is_old=True)
-    for _ in range(2):
-        votesync(tmp_path, "-p", "lab", "generate", *SIZE)
-        assert list_builders(read_project(tmp_path)) == builders
-
-
 def test_todays_form_is_kept_whatever_an_override_sets(tmp_path):
     write_project(tmp_path, {FIRST: {"build": {"context": "nodes"}}})
     assert "warning" not in votesync(tmp_path, "-p", "lab", "generate", *SIZE).stderr
@@ -130,6 +112,12 @@ def test_a_new_file_gets_a_warning_if_its_nodes_would_run_different_images(tmp_p
     (tmp_path / "compose.override.yml").write_text(json.dumps({"services": override}), "utf-8")
     said = votesync(tmp_path, "generate", *SIZE, *options).stderr
     assert warning in said if warning else "another image" not in said
+
+
+def test_a_new_node_gets_a_warning_if_the_override_gives_only_the_others_a_build(tmp_path):
+    write_project(tmp_path, {name: {"build": {"context": "nodes"}} for name in (FIRST, SECOND)})
+    said = votesync(tmp_path, "-p", "lab", "generate", "--nodes", "3").stderr
+    assert f"{FIRST} runs another image than cluster_sync_3." in said
 
 
 @pytest.mark.parametrize("requested", ["", "shared_data/output.txt"])
