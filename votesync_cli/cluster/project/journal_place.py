@@ -44,7 +44,7 @@ class DirectoryFacts:
 
     @property
     def has_own_journals(self) -> bool:
-        """Whether its journals count. Versions up to 0.14.0 left the old ones behind when they moved a project to a swarm."""
+        """Whether its journals count. Those that were left behind when the project moved to a swarm do not."""
         has_moved = self.runs_on_swarm or (self.prefers_swarm and self.has_seen_swarm and not self.is_restored)
         return self.has_journals and not has_moved
 

@@ -157,7 +157,7 @@ def _find_foreign(project: ComposeProject, paths: Sequence[Path]) -> tuple[str, 
     """
     existing = [path for path in paths if os.path.exists(path)]
     claims = {path: _read_nearest_claim(path) for path in existing}
-    # Data of 0.5.0 has no owner record, and a record may be outdated. So a project that is named in the record of any path is
+    # Data may lack an owner record, and a record may be outdated. So a project that is named in the record of any path is
     # a possible owner of all paths.
     candidates = [*filter(None, claims.values()), *_read_earlier_claims(project)]
     owned: dict[_Claim, set[object]] = {}
@@ -294,7 +294,7 @@ def _read_claim(record: Path) -> _Claim | None:
 def _read_earlier_claims(project: ComposeProject) -> list[_Claim]:
     """Return the project that is now in the directory where `project` was last started, if there is one.
 
-    For a copy, that project is its original. 0.5.0 wrote no owner records, but it did record this directory.
+    For a copy, that project is its original. This finds it also if the data has no owner records.
     """
     started_in = read_start_directory(project.directory)
     return [] if started_in is None else _claim_of_copy(project, started_in)

@@ -1,7 +1,7 @@
 """The state of a cluster at one moment, computed from the events of its vote logs. Does no I/O.
 
-It keeps a few values for each node, and no events. What the logs do not show is None or `unknown`: versions before 0.3.0
-log no `state`, so a node's log is unknown, and so is its term while another node is in a higher one.
+It keeps a few values for each node, and no events. What the logs do not show is None or `unknown`: if a node
+logs no `state`, its log is unknown, and so is its term while another node is in a higher one.
 """
 
 from __future__ import annotations
@@ -293,7 +293,7 @@ class ClusterTracker:
 
     def _mark_running(self, event: Event) -> NodeState:
         node = self._nodes.get(event.node, NodeState())
-        # Older versions log no `state` event, so the role has to be inferred: a candidate that logs an event of a later term
+        # If a node logs no `state` event, its role has to be inferred: a candidate that logs an event of a later term
         # has become a follower. If it has begun that term itself, the event is `election`, which makes it a candidate again.
         if node.role == "candidate" and node.term != event.term and not node.logs_state:
             node = replace(node, role="follower")

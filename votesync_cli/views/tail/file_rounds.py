@@ -168,7 +168,7 @@ def _find_latest_write(messages: Sequence[WrittenMessage]) -> float:
 def _add_missing_times(lines: Sequence[LogLine], markers: Sequence[Sequence[Marker]]) -> Sequence[LogLine]:
     """Give the lines whose printing was not recorded the time of their node's next LEAVE. `markers` are those of each line.
 
-    Such lines have no time, as in local logs of 0.10.0, or a much later one, as at the beginning of a long recorded run.
+    Such lines have no time, or a much later one, as at the beginning of a long recorded run.
     """
     now = time.time()
     next_leaves: dict[str, float] = {}

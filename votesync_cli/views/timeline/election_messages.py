@@ -116,7 +116,7 @@ class ElectionMessages:
         answer = self._send(answer, state)
         candidacy = self._candidacies.get(event.candidate)
         if candidacy is not None and not candidacy.asked and (candidacy.for_term, candidacy.pre) == request.route[-2:]:
-            # Up to 0.5.0, a candidate logs neither whom it asks nor what arrives. Only its win names the votes that it got.
+            # This candidate has logged neither whom it asks nor what arrives. Only its win names the votes that it got.
             return [request._replace(sent=min(candidacy.t, event.t))]
         return [self._receive(request), answer]
 

@@ -267,7 +267,7 @@ class MomentFinder:
         messages = self._election_messages.add(event, state)
         match event:
             case events.Election(pre=True, forced=False, asked=()):
-                return  # versions up to 0.5.0 log nothing else of a PreVote, and this twice a second
+                return  # such a log has nothing else of a PreVote, and this twice a second
             case events.Election():
                 change = Change("election", event.for_term, event, messages)
             case events.Leader() | events.Follow():

@@ -74,7 +74,7 @@ def inspect_hosts(manager: SwarmManager, project: ComposeProject, services: Coll
 
 
 def _find_other_directory(project: ComposeProject, labeled: Iterable[str]) -> Path | None:
-    """Return the last of the directories in the swarm's labels, unless one is the project's. Older releases set no label."""
+    """Return the last of the directories in the swarm's labels, or else that of the last start, unless it is the project's."""
     paths = [Path(decode_path(text)) for text in labeled] or [read_start_directory(project.directory) or project.directory]
     return None if any(is_same_path(path, project.directory) for path in paths) else paths[-1]
 

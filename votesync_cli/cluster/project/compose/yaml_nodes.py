@@ -35,7 +35,7 @@ def parse_documents(name: str, text: str) -> tuple[yaml.Node, ...]:
     try:
         return _TreeBuilder(name).build(yaml.parse(text, _LIBYAML))
     except yaml.MarkedYAMLError as error:
-        # Released versions wrote an emoji as two escaped surrogates, which only PyYAML's own parser reads.
+        # A generated file may have an emoji as two escaped surrogates, which only PyYAML's own parser reads.
         if "Unicode character escape" not in str(error.problem):
             raise _syntax_error(error, name, text) from None
         log_suppressed_error()

@@ -29,7 +29,7 @@ from votesync_cli.progress import print_note
 STANDALONE_IMAGE = f"{IMAGE_REPOSITORY}:standalone"
 NO_PYTHON_EXIT_CODE = 78  # exit code of the build step that looks for a suitable Python
 
-# The Dockerfile in `.votesync/image` states the hash of the context as votesync wrote it. Up to 0.6.0, that was a LABEL.
+# The Dockerfile in `.votesync/image` states the hash of the context as votesync wrote it. It may be in a LABEL.
 _HASH_PLACEHOLDER = "@content@"
 _STATED_HASH = re.compile(rb'io\.votesync\.content="([0-9a-f]{12})"')
 
