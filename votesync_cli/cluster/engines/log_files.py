@@ -220,9 +220,13 @@ def _lines_since(start: float, lines: Iterable[_TimedLine]) -> Iterator[LogLine]
 
 def lines_from_chunks(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Split a stream of chunks of any size into lines."""
-    rest = b""
+    rest = bytearray()  # it grows in place, so that a long line takes linear time
     for chunk in chunks:
-        *lines, rest = (rest + chunk).split(b"\n")
+        *lines, last = chunk.split(b"\n")
+        if lines:
+            lines[0] = bytes(rest) + lines[0]
+            rest.clear()
+        rest += last
         yield from lines
     if rest:
-        yield rest
+        yield bytes(rest)

@@ -84,10 +84,14 @@ def keep_state_lines(text: bytes, positions: Iterable[int] = ()) -> bytes:
 
 def read_state_lines(chunks: Iterable[bytes], until: float) -> Iterator[bytes]:
     """Yield the lines that show the state of a node before a time, in Unix seconds. `chunks` of its log have any size."""
-    rest = b""
+    rest = bytearray()  # it grows in place, so that a long line takes linear time
     for chunk in chunks:
-        text, newline, rest = (rest + chunk).rpartition(b"\n")
-        text += newline
+        lines, newline, last = chunk.rpartition(b"\n")
+        if not newline:
+            rest += last
+            continue
+        text = b"".join((rest, lines, newline))
+        rest = bytearray(last)
         end = _find_time(text, until)
         yield from keep_state_lines(text[:end]).splitlines()
         if end < len(text):
