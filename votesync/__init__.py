@@ -26,8 +26,8 @@ A message passes four layers. Those marked * are in `node_runtime.client`, becau
     session*, failover*        numbers, retries and the choice of a node, without any I/O
 
 `votesync send` drives the same writer (`node_runtime.load.sender`). `posts` has the futures of messages that nobody waits
-for. `drain` sends or reports them when a log ends, `exit_hooks` has that done when the process ends, and `reports` makes sure
-that the user hears of it. All deadlines are times of `real_time`*.
+for. `drain` sends or reports them when a log ends, `exit_hooks` has that done when the process ends, `stop_signals` makes
+SIGTERM wait for it, and `reports` makes sure that the user hears of it. All deadlines are times of `real_time`*.
 
 Reading is separate, and has the same form: `read_machine` decides without I/O, and `read_blocking` and `read_async` drive it.
 `read_cursor` notices a log that was replaced, `read_file` reads without nodes, and `entries` turns the bytes into entries.

@@ -12,7 +12,7 @@ import os
 import socket
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Generic, TypeVar
 
@@ -82,6 +82,25 @@ class _Wakeup:
                 end.detach()
 
 
+def drive_here(writer: Writer, calls: Iterable[Call]) -> None:
+    """Make these calls in this thread and over new connections, for a writer whose own driver cannot run."""
+    sockets = Sockets()
+    sockets.reset(writer.session)
+    try:
+        for call in calls:
+            writer.inbox.append(call)
+            while True:
+                sockets.receive(writer.session)
+                now = monotonic()
+                writer.advance(now)
+                if call.is_done:
+                    break
+                sockets.send(writer.session, writer.credentials, writer.outgoing, now)
+                wait(sockets.readers, sockets.writers, max(0.0, min(writer.wake_at(now) - now, sockets.max_wait_s, IDLE_S)))
+    finally:
+        sockets.reset(writer.session)
+
+
 class BlockingDriver:
     """Drives one writer in one process."""
 
@@ -128,6 +147,7 @@ class BlockingDriver:
         self.writer.inbox.append(call)
         self._worker_needed_until = monotonic() + IDLE_S
         if self._wake_worker():
+            exit_hooks.defer_signals()
             return not exit_hooks.have_run
         if not exit_hooks.will_run_soon:
             return False

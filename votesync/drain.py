@@ -10,7 +10,6 @@ import math
 import os
 from collections.abc import Callable, Iterator
 
-from node_runtime.client import background
 from node_runtime.client.calls import Append, Flush
 from node_runtime.client.places import Locator
 from node_runtime.client.real_time import monotonic
@@ -38,7 +37,7 @@ class Drain:
         writer = self._writer
         if monotonic() < self._given_up_until and not writer.session.is_ready:
             return
-        deadline = monotonic() + background.EXIT_TIMEOUT_S
+        deadline = exit_hooks.choose_deadline()
         while True:
             was_located = self._locator.cached_location is not None
             call = Flush(deadline)
@@ -53,8 +52,8 @@ class Drain:
                 self.failure = str(call.error)
                 break
             if not was_located:  # the search has a time limit of its own
-                deadline = monotonic() + background.EXIT_TIMEOUT_S
-            elif monotonic() >= deadline or self._is_refused_by_all():
+                deadline = exit_hooks.choose_deadline()
+            if monotonic() >= deadline or (was_located and self._is_refused_by_all()):
                 self.failure = f"{call.error}."
                 break
         self._given_up_until = monotonic() + _GIVEN_UP_S
@@ -78,6 +77,11 @@ class Posts:
         # The futures refer to this object, so nobody can look at their errors any more.
         if getpid() == self._pid and self._unreported:
             self.finish()
+
+    @property
+    def has_messages(self) -> bool:
+        """Whether a post is pending or has failed, and the program has not been told."""
+        return bool(self._unreported)
 
     @property
     def needs_drain(self) -> bool:

@@ -1,11 +1,12 @@
 """Lets each log and handler send its waiting messages when the process ends, or report that they may be lost.
 
 Each object that holds messages adds itself to `exit_hooks`, which calls the object's `finish` method before the process ends.
-A Python process ends in one of two ways:
+A Python process ends in one of three ways:
 
 1. The main process ends through `atexit`, where the hooks are registered. Its `os._exit` is left as it is.
 2. A forked child ends with `os._exit`, which skips `atexit`. There, `os._exit` is replaced by a function that runs the hooks
    first.
+3. SIGTERM or SIGHUP ends it. While messages wait, `stop_signals` defers these signals until it has run the hooks.
 
 For example:
 
@@ -22,14 +23,15 @@ The last line looks up `os._exit` before it calls `work`, so the replacement has
 child opens the first log itself, or was forked by C code, `cover_forked_child` replaces `os._exit` when the child queues its
 first message.
 
-The hooks may run several times, so `finish` reports each message only once. After their last run, `have_run` tells the drivers
-to wait for each further message themselves.
+The hooks may run several times, so `finish` reports each message only once. From their last run on, `have_run` tells the
+drivers to wait for each further message themselves.
 """
 
 from __future__ import annotations
 
 import atexit
 import contextlib
+import math
 import os
 import sys
 import threading
@@ -38,11 +40,19 @@ import weakref
 from collections.abc import Callable
 from typing import Protocol
 
+from node_runtime.client import background
+from node_runtime.client.real_time import monotonic
+from votesync.stop_signals import StopSignals
+
 _FORKED_WITHOUT_EXEC = 0x40  # PF_FORKNOEXEC, among the flags of a process on Linux
 
 
 class Finishable(Protocol):
     """Something that may hold messages when its process ends."""
+
+    @property
+    def has_messages(self) -> bool:
+        """Whether `finish` would have something to wait for or to report."""
 
     def finish(self) -> None:
         """Wait for the acknowledgements of the messages, and report on stderr how many messages have none."""
@@ -52,7 +62,9 @@ class ExitHooks:
     """Calls `finish` on the objects that this process has added, after the threads of the process have ended."""
 
     def __init__(self) -> None:
-        self.have_run = False  # True after the last run of the hooks; they do not wait for messages that are queued later
+        self._signals = StopSignals(self._has_messages, self._run)
+        self._has_begun_last_run = False
+        self._has_ended_last_run = False
         self._added: weakref.WeakKeyDictionary[Finishable, tuple[int, int]] = weakref.WeakKeyDictionary()
         self._main_pid = None if _is_child_that_skips_atexit() else os.getpid()  # every other process is a forked one
         # All logs and handlers. A closed one stays in this set, because its next message opens it again.
@@ -62,9 +74,18 @@ class ExitHooks:
             os.register_at_fork(after_in_child=self._cover_new_child)
 
     @property
+    def have_run(self) -> bool:
+        """Whether the last run of the hooks has begun. They do not wait for messages that are queued later."""
+        return self._has_begun_last_run or self._signals.deadline != math.inf
+
+    @property
     def will_run_soon(self) -> bool:
         """Whether the process is ending, and the hooks will run once more."""
         return not self.have_run and not threading.main_thread().is_alive()
+
+    def choose_deadline(self) -> float:
+        """Return when a wait for messages that begins now has to end. After a signal, all waits share one limit."""
+        return min(monotonic() + background.EXIT_TIMEOUT_S, self._signals.deadline)
 
     def add(self, unfinished: Finishable, order: int) -> None:
         """Register an object whose `finish` is called when this process exits. Objects with a lower `order` finish first."""
@@ -89,20 +110,37 @@ class ExitHooks:
         if os.getpid() != self._main_pid and not isinstance(os._exit, _ExitAfterHooks):
             os._exit = _ExitAfterHooks(os._exit)  # type: ignore[assignment]  # it returns only if the wrapped function does
 
+    def defer_signals(self) -> None:
+        """Make SIGTERM and SIGHUP wait for the hooks. Call this method after such a message is queued."""
+        if not self._has_ended_last_run:
+            self._signals.defer()
+
     def _cover_new_child(self) -> None:
+        self._signals.release_in_child()
         if self._logs:
             self.cover_forked_child()
 
+    def _list_added(self) -> list[Finishable]:
+        """Return the objects of this process, in the order in which they finish."""
+        added = [reference() for reference in self._added.keyrefs()]  # iterating fails if another thread adds one
+        own = [unfinished for unfinished in added if unfinished is not None and self._added[unfinished][0] == os.getpid()]
+        return sorted(own, key=self._added.__getitem__)
+
+    def _has_messages(self) -> bool:
+        return not self._has_ended_last_run and any(unfinished.has_messages for unfinished in self._list_added())
+
     def _run(self, **_: object) -> None:
-        added = sorted(self._added.copy().items(), key=lambda item: item[1])
         with contextlib.ExitStack() as stack:  # if Ctrl-C interrupts one `finish`, the other objects are still finished
-            for unfinished, (pid, _order) in reversed(added):
-                if pid == os.getpid():
-                    stack.callback(unfinished.finish)
+            for unfinished in reversed(self._list_added()):
+                stack.callback(unfinished.finish)
 
     def _run_last(self) -> None:
-        self.have_run = True  # set before the run, because daemon threads may post further messages during the run
-        self._run()
+        self._has_begun_last_run = True  # set before the run, because daemon threads may post further messages during the run
+        try:
+            self._run()
+        finally:
+            self._has_ended_last_run = True
+            self._signals.release()  # the thread that looks for a signal ends with the interpreter
 
 
 class _AtExit:
@@ -135,7 +173,9 @@ class _ExitAfterHooks:
         try:
             exit_hooks._run_last()
         finally:
-            exit_hooks.have_run = False  # the process continues if a test has replaced the real `os._exit` by a mock
+            # The process continues if a test has replaced the real `os._exit` by a mock.
+            exit_hooks._has_begun_last_run = False
+            exit_hooks._has_ended_last_run = False
             result = self.__wrapped__(status)
         return result
 

@@ -30,7 +30,7 @@ from node_runtime.client.sockets import run_query
 from node_runtime.client.stored_errors import copy_error
 from node_runtime.client.writer import LogSettings, Writer
 from node_runtime.errors import ClientError, Timeout
-from votesync.blocking import BlockingDriver, PerProcess
+from votesync.blocking import BlockingDriver, PerProcess, drive_here
 from votesync.drain import INTERRUPTED, Drain, Posts
 from votesync.entries import Entry, to_datetime
 from votesync.exit_hooks import exit_hooks
@@ -139,6 +139,7 @@ class _AsyncWriter(AsyncDriver):
         self.tasks = PostTasks()
         self.session_name = ""  # outlives the event loop
         self._drain = Drain(self.writer, settings.locator)
+        self._drain_lock = threading.Lock()  # held by a thread that drives the writer in place of the event loop
         self._callers = 0
         self._thread = threading.current_thread()
         exit_hooks.add(self, order=0)
@@ -177,18 +178,39 @@ class _AsyncWriter(AsyncDriver):
             self.posts.finish()  # report the posts that other tasks have made meanwhile
         await self.tasks.wait()
 
+    @property
+    def has_messages(self) -> bool:
+        """See `Finishable`."""
+        return self.posts.has_messages
+
     def finish(self) -> None:
-        """At the end of the process, wait for the posts if a daemon thread runs the event loop, and report the rest."""
-        if self._thread is threading.current_thread() or not self._thread.is_alive():
-            self.posts.finish(_LOOP_STOPPED if self.posts.pending else None)
+        """At the end of the process, wait for the posts, and report those that are not acknowledged."""
+        if not self.posts.needs_drain:
             return
-        calls = [*self.posts.pending] if self.posts.needs_drain else []
-        deadline = monotonic() + background.EXIT_TIMEOUT_S
-        while calls and monotonic() < deadline:
+        reason: str | None = INTERRUPTED
+        try:
+            is_loop_stopped = self._thread is threading.current_thread() or not self._thread.is_alive()
+            reason = self._drain_without_loop() if is_loop_stopped else self._await_posts()
+        finally:
+            self.posts.finish(reason)
+
+    def _drain_without_loop(self) -> str | None:
+        if not self._drain_lock.acquire(blocking=False):
+            return self._await_posts()
+        try:
+            drive_here(self.writer, self._drain.plan_calls())
+        finally:
+            self._drain_lock.release()
+        return self._drain.failure
+
+    def _await_posts(self) -> str | None:
+        """Wait while another thread sends the posts. If some are left, return the reason."""
+        calls = [*self.posts.pending]
+        deadline = exit_hooks.choose_deadline()
+        while calls and self.posts.needs_drain and monotonic() < deadline:
             time.sleep(background.JOB_POLL_S)
             calls = [call for call in calls if not call.is_done]
-        if calls or exit_hooks.have_run:
-            self.posts.finish("the program ended before the acknowledgement.")
+        return "the program ended before the acknowledgement." if calls else None
 
     async def _finish_posts(self) -> None:
         reason: str | None = INTERRUPTED
@@ -363,6 +385,10 @@ class AsyncLog:
         driver.tasks.add(task)
         driver.posts.add(call, self)
         driver.submit(call)
+        exit_hooks.defer_signals()
+        if exit_hooks.have_run:
+            driver.finish()
+            driver.posts.finish()
         return task
 
     async def is_written(self, error: Unknown | NotWritten) -> bool:
@@ -431,7 +457,7 @@ class AsyncLog:
     async def close(self) -> None:
         """End the session, and the readers that follow the log. If you append again later, the log reopens by itself.
 
-        It waits up to ten seconds for the messages of `post`. If some are still not acknowledged then, a line on stderr says
+        It waits up to eight seconds for the messages of `post`. If some are still not acknowledged then, a line on stderr says
         how many.
         """
         while self._followers:
@@ -450,10 +476,15 @@ class _BlockingWriter(BlockingDriver):
         super().__init__(settings)
         self.posts = Posts()
 
+    @property
+    def has_messages(self) -> bool:
+        """See `Finishable`."""
+        return self.posts.has_messages
+
     def finish(self) -> None:
         """Finish the posts and their callbacks at the end of the process."""
         self.finish_posts()
-        self.callbacks.wait(background.EXIT_TIMEOUT_S)
+        self.callbacks.wait(exit_hooks.choose_deadline() - monotonic())
         super().finish()
 
     def finish_posts(self) -> None:
@@ -655,7 +686,7 @@ class Log:
     def close(self) -> None:
         """End the session, and the readers that follow the log. If you append again later, the log reopens by itself.
 
-        It waits up to ten seconds for the messages of `post`. If some are still not acknowledged then, a line on stderr says
+        It waits up to eight seconds for the messages of `post`. If some are still not acknowledged then, a line on stderr says
         how many.
         """
         self._followers.clear()

@@ -53,6 +53,11 @@ class _RecordQueue(BlockingDriver):
         """How many records were dropped."""
         return self._overflowed + self._failed
 
+    @property
+    def has_messages(self) -> bool:
+        """Whether records wait, or were dropped and neither the file nor the latest report mentions them."""
+        return self.writer.is_busy or (self.dropped > self._announced and self._reported != (self._queued, self._overflowed))
+
     def put(self, text: str) -> None:
         """Queue a record, or count it as dropped."""
         exit_hooks.cover_forked_child()
@@ -202,7 +207,7 @@ class LogHandler(ClusterHandler):
         return queue
 
     def flush(self) -> None:
-        """Wait until the records are in the file, for ten seconds at most; then say on stderr how many are not."""
+        """Wait until the records are in the file, for eight seconds at most; then say on stderr how many are not."""
         queue = self._queues.get()
         if queue is not None:
             queue.finish()

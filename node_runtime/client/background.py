@@ -20,7 +20,9 @@ from node_runtime.client.stored_errors import drop_frames
 
 T = TypeVar("T")
 
-EXIT_TIMEOUT_S = 10.0  # seconds that a closing log or an exiting program waits for its posts and its last log records
+# How long a closing log or an exiting program waits for its posts and its last log records. `docker stop` kills the program
+# after ten seconds, and the report of a loss has to come before that.
+EXIT_TIMEOUT_S = 8.0
 IDLE_S = 1.0  # a thread without work ends after this long
 JOB_POLL_S = 0.01  # how often a driver checks whether a `Job` is done
 

@@ -9,6 +9,7 @@ WRITTEN = f"{BEHAVIORS}::test_invariant_118_pending_posts_are_written_and_have_t
 COUNTED = f"{BEHAVIORS}::test_invariant_118_a_failed_post_is_reported_unless_the_program_has_its_error"
 WITHDRAWN = f"{BEHAVIORS}::test_an_append_that_ends_before_it_was_sent_is_never_written"
 ENDINGS = "tests/component/node/client/test_log_endings.py::test_invariant_118_all_messages_are_written"
+SIGNALS = "tests/component/node/client/test_log_signals.py"
 READ_MACHINE = "tests/unit/node/client/test_read_machine.py"
 
 MUTANTS = (
@@ -59,6 +60,22 @@ MUTANTS = (
         "        if self._logs:\n",
         "        if False:\n",
         (f"{ENDINGS}[post-exit of a call in fork]",),
+    ),
+    Mutant(
+        "SIGTERM does not wait for log records",
+        "118",
+        "../votesync/blocking.py",
+        "            exit_hooks.defer_signals()\n",
+        "",
+        (f"{SIGNALS}::test_invariant_118_without_a_cluster_sigterm_ends_a_program_after_one_line[records]",),
+    ),
+    Mutant(
+        "a handler that sends its signal again drops the records",
+        "118",
+        "../votesync/stop_signals.py",
+        "            self._wrap_functions()\n",
+        "",
+        (f"{SIGNALS}::test_invariant_118_a_program_that_signals_itself_writes_its_messages_and_does_not_run_on",),
     ),
     Mutant(
         "the end of the event loop cancels a post that is written",

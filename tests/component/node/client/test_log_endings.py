@@ -81,12 +81,7 @@ ENDINGS = {
     "with server, socket.create_connection(server.server_address):\n    server.handle_request()",
 }
 
-CASES = [
-    (writer, ending)
-    for writer in WRITERS
-    for ending in ENDINGS
-    if not (writer.startswith("async") and ending == "own fork")  # the event loop cannot run during `os._exit`
-]
+CASES = [(writer, ending) for writer in WRITERS for ending in ENDINGS]
 
 
 @pytest.fixture(scope="module")
@@ -161,10 +156,10 @@ async def main():
     assert written_by(tmp_path, cluster) == list(range(6))
 
 
-def test_posts_in_a_loop_that_is_stopped_for_good_are_counted(tmp_path):
+def test_posts_in_a_loop_that_is_stopped_for_good_are_written(cluster, tmp_path):
     main = "asyncio.new_event_loop().run_until_complete(post(int))"
-    (line,) = run(tmp_path, WRITERS["async post"], main, f"127.0.0.1:{free_port()}")
-    assert line.startswith(f"votesync: {COUNT} posted messages may be lost: the event loop has stopped")
+    assert run(tmp_path, WRITERS["async post"], main, str(cluster.directory)) == []
+    assert written_by(tmp_path, cluster) == list(range(COUNT))
 
 
 def test_os_exit_does_not_wait_in_a_process_that_was_not_forked(tmp_path):

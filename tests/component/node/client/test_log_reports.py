@@ -1,4 +1,4 @@
-"""A handler tells of dropped records while the program runs, and the guide's recipes for the end of a program hide no loss."""
+"""A handler tells of dropped records while the program runs, and no loss is hidden under uvicorn or before `os._exit`."""
 
 import logging
 import os
@@ -95,7 +95,7 @@ time.sleep({LIMIT})
     pipes = {"stdout": subprocess.DEVNULL, "stderr": subprocess.PIPE}
     with subprocess.Popen([sys.executable, "-c", program], text=True, **pipes) as process:
         lines = {process.stderr.readline() for _ in range(2)}
-        process.terminate()
+        process.kill()
     assert lines == {
         "votesync: dropped 1 log record so far: the queue is full: no node answers.\n",
         "votesync: log records wait for the cluster: no node answers.\n",
@@ -117,10 +117,14 @@ def environment_for(cluster, is_up):
 
 
 @pytest.mark.parametrize("is_up", [True, False])
-def test_invariant_118_the_recipe_for_uvicorn_writes_or_reports_everything(cluster, tmp_path, is_up):
-    (recipe,) = (code for code in re.findall(r"```python\n(.*?)```", GUIDE, re.DOTALL) if "lifespan" in code)
-    view = """
+def test_invariant_118_a_program_under_uvicorn_writes_or_reports_everything(cluster, tmp_path, is_up):
+    program = """
+import logging, votesync
+from starlette.applications import Starlette
 from starlette.responses import Response
+logging.getLogger().addHandler(votesync.LogHandler())
+log = votesync.open_async()
+app = Starlette()
 async def order(request):
     for _ in range(25):
         logging.warning("uvicorn record")
@@ -128,7 +132,7 @@ async def order(request):
     return Response()
 app.add_route("/", order)
 """
-    (tmp_path / "shop.py").write_text(recipe + view)
+    (tmp_path / "shop.py").write_text(program)
     port = free_port()
     command = [sys.executable, "-m", "uvicorn", "--port", str(port), "shop:app"]
     with subprocess.Popen(command, cwd=tmp_path, env=environment_for(cluster, is_up), stderr=subprocess.PIPE) as server:

@@ -73,8 +73,6 @@ async def asgi(scope, receive, send):
     await receive()
     await send({{"type": "lifespan.startup.complete"}})
     await receive()
-    log.close()
-    logging.shutdown()
     await send({{"type": "lifespan.shutdown.complete"}})
 
 logger.info("loaded")
