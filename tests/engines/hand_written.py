@@ -444,6 +444,14 @@ def test_as_released_a_timeout_rolls_a_new_cluster_back(project):
 
 
 @on_docker
+def test_a_file_that_compose_refuses_is_not_started(project):
+    write_listeners(project)
+    write_override(project, {"a": {"restat": "always"}})
+    assert "restat" in project.cli(*UP, code=2).stderr
+    assert list_container_ids(project) == []
+
+
+@on_docker
 def test_what_compose_cannot_apply_leaves_the_nodes_running(project):
     store = {"store": declare_service(project, "sleep 600")}
     write_listeners(project, **store)

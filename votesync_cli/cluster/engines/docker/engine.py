@@ -177,15 +177,11 @@ class DockerEngine(Engine, Containers, Processes):
             refusal = None if compose is None else compose.refusal
         for answer in early:
             answer.result()
-        if refusal is not None and project.start_obstacle is not None:
-            raise blame_on_refusal(project.start_obstacle, refusal)
+        if refusal is not None:
+            raise refusal if project.start_obstacle is None else blame_on_refusal(project.start_obstacle, refusal)
         ours = self._finder.select_ours(project, listing.result())
         if self.choose_compose(project, has_composed=_has_composed(ours)) is None:
-            if refusal is not None:
-                print_warning(f"{refusal.message} So votesync creates the containers, from the keys that it knows.")
             Engine.check_start(self, project)
-        elif refusal is not None:
-            raise refusal
         elif any(labels.COMPOSE_HASH not in each["Labels"] for each in ours):
             print_warning(f"Compose cannot update another tool's containers. First run {format_command('down')}.")
         for warning in project.warnings:
@@ -207,13 +203,9 @@ class DockerEngine(Engine, Containers, Processes):
             return compose
         if compose not in self._is_starter:
             has_composed = has_composed or _has_composed(self._finder.list_ours(project))
-            # `refusal` runs Compose, so it is read only if the answer depends on it.
-            is_suited = has_composed or (not self.needs_own_containers(project) and compose.refusal is None)
+            is_suited = has_composed or not self.needs_own_containers(project)
             self._is_starter[compose] = is_suited and not self._needs_takeover(project)
-        if self._is_starter[compose]:
-            return compose
-        has_doubtful_roles = project.has_assumed_roles and compose.refusal is not None  # read from a file that has a mistake
-        return compose if has_doubtful_roles else None
+        return compose if self._is_starter[compose] else None
 
     def _needs_takeover(self, project: ComposeProject) -> bool:
         """Return whether votesync knows all keys, and podman-compose has started the project, whose labels Compose misses."""
