@@ -18,8 +18,8 @@ from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.durations import parse_duration
 from votesync_cli.errors import UsageError, nearest
 
-SUGGESTED_ROLES = ("leader", "follower", "writer", "minority", "majority", "all")
-ROLES = (*SUGGESTED_ROLES, "holder")  # the old name of writer
+ROLES = ("leader", "follower", "writer", "minority", "majority", "all")
+SUGGESTED_ROLES = ROLES
 
 _RATE = re.compile(r"(\d+(?:\.\d+)?)([kmg])(?:bit|bps)?(?:/s)?\Z", re.IGNORECASE)
 _MEGABITS = {"k": 0.001, "m": 1.0, "g": 1000.0}
@@ -188,7 +188,7 @@ class _FaultParser:
         if text in ROLES:
             return self.resolve(text)
         node = parse_node_id(text)
-        if node is None and (similar_role := nearest(text, SUGGESTED_ROLES)):
+        if node is None and (similar_role := nearest(text, ROLES)):
             raise self._usage_error(f"there is no node {text!r}: did you mean {similar_role}?")
         if node is None or node not in self.nodes:
             raise self._usage_error(f"there is no node {text!r}: use 0 to {max(self.nodes)}, or a role such as leader")

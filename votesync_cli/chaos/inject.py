@@ -439,7 +439,7 @@ def nodes_with_role(role: str, nodes: Sequence[NodeStatus]) -> list[int]:
     match role, leader.report.writer:
         case "follower", _:
             return [node.node for node in nodes if node.has_answered and node is not leader][:1]
-        case "writer" | "holder", int(writer):
+        case "writer", int(writer):
             return [writer]
         case _:
             return [leader.node]

@@ -21,8 +21,8 @@ DEFAULT_KINDS = (
     *("kill", "pause", "stop", "client"),
     *("partition", "cut", "delay", "rate", "drop", "dup", "reorder", "skew", "fsync", "eio", "move"),
 )
-TARGET_ROLES = ("leader", "holder")
-_TARGETS = ("one", "one", "leader", "leader", "holder", "holder", "minority", "minority", "majority", "all")
+TARGET_ROLES = ("leader", "writer")
+_TARGETS = ("one", "one", "leader", "leader", "writer", "writer", "minority", "minority", "majority", "all")
 _FIRST_FAULT_S = 0.5  # after the start of the run
 _GAP_S = (0.2, 2.0)  # between the starts of two faults; with these durations, about two are active at a time
 _DURATION_S = (0.5, 4.0)
@@ -49,21 +49,8 @@ class PlannedFault:
 
     @property
     def text(self) -> str:
-        """The fault in words, for JSON and records, where the writer is called `holder`."""
-        return self._describe(self.target)
-
-    @property
-    def label(self) -> str:
-        """The fault in words, for people, as long as its nodes are not chosen."""
-        return self._describe(self.shown_target)
-
-    @property
-    def shown_target(self) -> str:
-        """The target as displays name it."""
-        return "writer" if self.target == "holder" else self.target
-
-    def _describe(self, target: str) -> str:
-        subject = f"{self.kind} {target}"
+        """The fault in words, as long as its nodes are not chosen."""
+        subject = f"{self.kind} {self.target}"
         declared = _find_amount(self.kind)
         if declared is None:
             return f"{subject} ({self.way})" if self.kind == "cut" else subject
@@ -97,7 +84,7 @@ def without_roles(faults: Sequence[PlannedFault]) -> tuple[PlannedFault, ...]:
 
 def schedule_table(faults: Sequence[PlannedFault]) -> Table:
     """Return a table with one row per fault."""
-    rows = tuple((f"{fault.at:.2f} s", fault.label, f"{fault.lasts:.2f} s") for fault in faults)
+    rows = tuple((f"{fault.at:.2f} s", fault.text, f"{fault.lasts:.2f} s") for fault in faults)
     return Table(("at", "fault", "for"), rows, frozenset({"at", "for"}))
 
 

@@ -326,7 +326,7 @@ class ChaosRun:
             targets = self._choose_targets(fault)
             if not targets:
                 if fault.target in TARGET_ROLES:
-                    self._skip(fault, f"there is no {fault.target} right now", f"there is no {fault.shown_target} right now")
+                    self._skip(fault, f"there is no {fault.target} right now")
                 else:
                     self._skip(fault, "the target is already down")
                 return
@@ -424,11 +424,11 @@ class ChaosRun:
         text = self.plan[number - 1].text
         self._record(FaultRecord(number, text, nodes, begun, self.read_time(), (mono, now_mono()), title=title))
 
-    def _skip(self, fault: PlannedFault, reason: str, on_terminal: str = "") -> None:
-        """Record that a fault was left out. JSON and pipes keep the `reason` in its released words."""
+    def _skip(self, fault: PlannedFault, reason: str) -> None:
+        """Record that a fault was left out."""
         now = self.read_time()
         mono = now_mono()
-        self._print_fault(now, f"{fault.label} skipped: {on_terminal if self.news and on_terminal else reason}")
+        self._print_fault(now, f"{fault.text} skipped: {reason}")
         self._record(FaultRecord(fault.number, fault.text, (), now, now, (mono, mono), reason))
 
     def _record(self, outcome: FaultRecord) -> None:

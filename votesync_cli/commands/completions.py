@@ -36,12 +36,12 @@ def from_choices(*choices: str) -> Completer:
 
 def nodes(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete a node's id, service name or role."""
-    from votesync_cli.chaos.fault_parser import SUGGESTED_ROLES  # here, since every command loads this module
+    from votesync_cli.chaos.fault_parser import ROLES  # here, since every command loads this module
 
     names = [name for name in _read_service_names(ctx) if not name.startswith("client_")]
     # Beside the nodes of a generated file, any other name is that of another service.
     services = [name for name in names if parse_node_service_name(name) is not None] or names
-    return _with_prefix([*map(str, range(len(services))), *SUGGESTED_ROLES, *services], incomplete)
+    return _with_prefix([*map(str, range(len(services))), *ROLES, *services], incomplete)
 
 
 def runs(ctx: typer.Context, incomplete: str) -> list[str]:

@@ -5,7 +5,6 @@ import os
 import signal
 import threading
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
@@ -43,7 +42,7 @@ def all_run(engine: MemoryEngine) -> bool:
     ("kind", "target", "calls"),
     [
         ("kill", "leader", ["kill cluster_sync_2", "start cluster_sync_2"]),
-        ("stop", "holder", ["stop cluster_sync_3", "start cluster_sync_3"]),
+        ("stop", "writer", ["stop cluster_sync_3", "start cluster_sync_3"]),
         ("pause", "one", ["pause cluster_sync_5", "unpause cluster_sync_5"]),
         ("client", "one", ["kill client_5", "start client_5"]),
     ],
@@ -60,11 +59,11 @@ def test_each_fault_hits_its_targets_and_is_undone(project, kind, target, calls)
 @pytest.mark.parametrize(
     ("kind", "target", "title", "in_json"),
     [
-        ("partition", "holder", "partition 0,1,3,4 / 2", "partition holder"),
+        ("partition", "writer", "partition 0,1,3,4 / 2", "partition writer"),
         ("cut", "leader", "cut every link of 1", "cut leader (both)"),
         ("drop", "all", "drop 10 % on every link", "drop all 10 %"),
         ("fsync", "one", "fsync +10 ms on the journal of 4", "fsync one +10 ms"),
-        ("stop", "holder", "stop node 2", "stop holder"),
+        ("stop", "writer", "stop node 2", "stop writer"),
         ("client", "one", "kill client 4", "client one"),
     ],
 )
@@ -101,16 +100,6 @@ def test_without_a_leader_a_fault_on_the_leader_is_skipped(project):
     chaos.execute()
     assert engine.calls == []
     assert [outcome.skipped for outcome in chaos.outcomes] == ["there is no leader right now"]
-
-
-def test_a_terminal_calls_a_missing_holder_the_writer(project):
-    fault = step(1, "kill", "holder")
-    chaos, engine = run(project, fault)
-    engine.leader = None
-    chaos.news = SimpleNamespace(held=[])
-    chaos._begin(fault)
-    assert chaos.outcomes[0].skipped == "there is no holder right now"
-    assert chaos.news.held[0][1] == "kill writer skipped: there is no writer right now"
 
 
 def test_an_interrupted_run_heals_its_faults(project):

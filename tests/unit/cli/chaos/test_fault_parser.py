@@ -17,7 +17,7 @@ FIVE = range(5)
 
 
 def parse(text: str, nodes: int = 5) -> ParsedFault:
-    return parse_fault(text.split(), range(nodes), {"leader": [2], "holder": [4], "minority": [0, 1]}.__getitem__)
+    return parse_fault(text.split(), range(nodes), {"leader": [2], "writer": [4], "minority": [0, 1]}.__getitem__)
 
 
 def dead_links(order: ParsedFault, nodes: int = 5) -> set[tuple[int, int]]:
@@ -58,7 +58,7 @@ def test_a_partition_may_have_many_groups():
         ("cut 1,2:0", {(1, 0), (2, 0)}),
         ("cut leader:0", {(2, 0)}),
         ("cut minority:4", {(0, 4), (1, 4)}),
-        ("cut holder", {(4, n) for n in range(4)} | {(n, 4) for n in range(4)}),
+        ("cut writer", {(4, n) for n in range(4)} | {(n, 4) for n in range(4)}),
         ("cut cluster_sync_1:cluster_sync_2", {(0, 1)}),
         ("cut 0,1:0,1", {(0, 1), (1, 0)}),
     ],

@@ -39,10 +39,11 @@ def test_each_seed_has_its_own_reproducible_schedule():
 
 
 def test_the_schedule_of_a_seed_never_changes():
-    """A seed in a bug report has to stay valid. The digest is that of 0.8.0."""
+    """A seed in a bug report has to stay valid. The digest is that of 0.8.0, which called the writer `holder`."""
     steps = [step for seed in range(20) for step in draw_chaos_plan(seed, 60, 5, 5, DEFAULT_KINDS)]
     rows = [(astuple(step), step.text, fault_requests(step, [1], range(5))) for step in steps if step.kind in FAULT_KINDS]
-    assert hashlib.sha256(json.dumps([len(steps), rows], sort_keys=True).encode()).hexdigest()[:16] == "80c7d99fb831ad02"
+    text = json.dumps([len(steps), rows], sort_keys=True).replace("writer", "holder")
+    assert hashlib.sha256(text.encode()).hexdigest()[:16] == "80c7d99fb831ad02"
     assert [(step.at, step.lasts, step.kind, step.target) for step in draw_chaos_plan(1, 60, 5, 5, DEFAULT_KINDS)][:3] == [
         (0.5, 3.05, "partition", "minority"),
         (0.73, 1.02, "eio", "one"),
@@ -57,7 +58,7 @@ def test_every_schedule_stays_within_its_time_and_valid_ranges(seed, seconds, no
     assert [s.number for s in steps] == list(range(1, len(steps) + 1))
     for s in steps:
         assert 0 <= s.at <= s.at + s.lasts <= seconds + 0.02
-        targets = select_targets(s, {"leader": 0, "holder": nodes - 1}, clients if s.kind == "client" else nodes)
+        targets = select_targets(s, {"leader": 0, "writer": nodes - 1}, clients if s.kind == "client" else nodes)
         assert len(set(targets)) == len(targets)
         if s.kind in FAULT_KINDS:
             assert targets
@@ -69,7 +70,7 @@ def test_every_schedule_stays_within_its_time_and_valid_ranges(seed, seconds, no
 def test_a_minute_has_every_kind_and_every_target_and_faults_overlap():
     steps = draw_chaos_plan(3, 60, 5, 5, DEFAULT_KINDS)
     assert {s.kind for s in steps} == set(DEFAULT_KINDS)
-    assert {s.target for s in steps} == {"one", "leader", "holder", "minority", "majority", "all"}
+    assert {s.target for s in steps} == {"one", "leader", "writer", "minority", "majority", "all"}
     assert sum(a.at < b.at < a.at + a.lasts for a in steps for b in steps) > len(steps) / 2
 
 
@@ -79,7 +80,7 @@ def test_only_the_requested_kinds_are_scheduled():
 
 @pytest.mark.parametrize(
     ("target", "nodes"),
-    [("one", (3,)), ("leader", (2,)), ("holder", ()), ("minority", (1, 3)), ("majority", (1, 3, 4)), ("all", (0, 1, 2, 3, 4))],
+    [("one", (3,)), ("leader", (2,)), ("writer", ()), ("minority", (1, 3)), ("majority", (1, 3, 4)), ("all", (0, 1, 2, 3, 4))],
 )
 def test_each_target_selects_its_nodes(target, nodes):
     assert select_targets(step("kill", target), {"leader": 2}, 5) == nodes

@@ -23,7 +23,6 @@ FIVE = [node(0), node(1), node(2, "leader", writer=4), node(3), node(4)]
     [
         ("leader", [2]),
         ("writer", [4]),
-        ("holder", [4]),
         ("follower", [0]),
         ("minority", [3, 4]),
         ("majority", [0, 1, 2]),
