@@ -48,7 +48,7 @@ def start_program(command: Sequence[str], **options: Any) -> subprocess.Popen[An
 
 
 def end_process(process: subprocess.Popen[Any], cleanup_seconds: float) -> None:
-    """Ask a process to end, and kill it if it still runs after this time. The scripts that teachers have copied import this."""
+    """Ask a process to end, and kill it if it still runs after this time."""
     process.terminate()
     with suppress_and_log(subprocess.TimeoutExpired):
         process.wait(cleanup_seconds)

@@ -340,7 +340,7 @@ def test_a_failure_shows_three_causes_and_counts_the_others():
     [
         pytest.param(NextStep("Test it:", "votesync chaos"), id="from votesync"),
         pytest.param(copy.deepcopy(NextStep("Test it:", "votesync chaos")), id="in a copy of the report"),
-        pytest.param("Test it:\n  votesync chaos", id="as text from a program"),
+        pytest.param("Test it:\n  votesync chaos", id="as plain text"),
     ],
 )
 def test_the_command_of_the_next_step_is_never_wrapped(step):
