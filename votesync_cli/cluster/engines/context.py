@@ -20,7 +20,6 @@ from votesync_cli.cluster.project.compose import file as files
 from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, ComposeSources, find_sources
 from votesync_cli.cluster.project.compose_reading import find_current_compose
-from votesync_cli.cluster.project.declared_file import recall_declared_file
 from votesync_cli.cluster.project.journal_place import Place, locate_journals
 from votesync_cli.cluster.project.loading import load_project
 from votesync_cli.cluster.project.node_source import require_supported_source
@@ -118,9 +117,6 @@ def load_selected_project(
 
     Raises: as `load_project` and `check_assumed_roles`.
     """
-    if for_removal and (recalled := recall_declared_file(sources, files.read_project_name(sources, name))):
-        with suppress_and_log(UsageError):  # the files have changed since the start, so they count as they are now
-            return load_selected_project(recalled, name, text, for_removal=True)
     project = load_project(sources, name, text, starts_over=starts_over)
     if not project.has_assumed_roles:
         return project
