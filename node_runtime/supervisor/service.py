@@ -262,15 +262,15 @@ class Supervisor:
             raise ValueError("this file is not the service's")
         return path
 
-    def _run(self, request: dict[str, object], body: bytes) -> Reply:
-        """Run one of votesync's own programs with the service's environment and `body` as its input."""
+    def _run(self, request: dict[str, object], _body: bytes) -> Reply:
+        """Run one of votesync's own programs with the service's environment."""
         args = request.get("command")
         if not isinstance(args, list) or not args or args[0] not in _PROGRAMS:
             raise ValueError(f"only {', '.join(_PROGRAMS)} can be run")
         command = [sys.executable, "-m", "node_runtime", *map(str, args)]
         try:
             result = subprocess.run(
-                command, input=body, capture_output=True, timeout=_parse_seconds(request, 10.0), env=self._environment
+                command, input=b"", capture_output=True, timeout=_parse_seconds(request, 10.0), env=self._environment
             )
         except subprocess.TimeoutExpired:
             return {"ok": False, "error": "it did not finish in time", "kind": "TimeoutError"}, b""

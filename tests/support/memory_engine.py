@@ -92,7 +92,7 @@ class MemoryEngine(Engine, Processes):
     def raw_log(self, project, name):
         return (line.line.encode() + b"\n" for line in self.logs(project, [name], follow=False, since=None))
 
-    def run_command(self, project, name, command, stdin=b"", timeout=10.0):
+    def run_command(self, project, name, command, timeout=10.0):
         raise CommandFailed(f"{name} runs nothing.", "It is in memory only.")
 
     def run_lease_holder(self, project, program):

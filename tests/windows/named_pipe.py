@@ -8,6 +8,7 @@ import win32file
 import win32pipe
 from docker import APIClient
 
+from votesync_cli.cluster.engines.docker.exec_stream import ExecFrames, start_exec
 from votesync_cli.cluster.engines.docker.execute import exec_in_container
 from votesync_cli.errors import TimedOut
 
@@ -38,6 +39,8 @@ def answer(pipe):
     win32file.WriteFile(pipe, b"HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n")
     if "hangs" in path:
         return True
+    if "answers" in path:
+        return False
     for stream, data in (1, win32file.ReadFile(pipe, 4096)[1].upper()), (2, b"warning"):
         win32file.WriteFile(pipe, bytes([stream, 0, 0, 0]) + len(data).to_bytes(4) + data)
     return False
@@ -58,11 +61,15 @@ def serve(listening):
 def main():
     threading.Thread(target=serve, args=(create_pipe(),), daemon=True).start()
     api = APIClient(f"npipe://{PIPE}", version="1.44")
-    result = exec_in_container(api, "answers", "node", ["tr"], b"hello", 180)
-    print(result.code, result.stdout.decode(), result.stderr.decode())
+    result = exec_in_container(api, "answers", "node", ["false"], 180)
+    frames = ExecFrames()
+    with start_exec(api, "echoes") as sock:  # as the tunnel of `send` does
+        sock.sendall(b"hello")
+        output = b"".join(map(frames.decode, iter(lambda: sock.recv(4096), b"")))
+    print(result.code, output.decode(), frames.stderr.decode())
     for _ in range(3):
         try:
-            exec_in_container(api, "hangs", "node", ["cat"], b"", 0.2)
+            exec_in_container(api, "hangs", "node", ["cat"], 0.2)
         except TimedOut as error:
             print(type(error).__name__)
 

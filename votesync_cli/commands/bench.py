@@ -76,7 +76,7 @@ def _generate_load(engine: Engine, project: ComposeProject, nodes: Sequence[Serv
     if project.node_kind.has_admin_socket and not project.settings.get("node_image"):
         command = plan.command_line({node.id: node.client_address for node in nodes}, name)
         try:
-            return engine.run_command(project, nodes[0].name, command, b"", timeout)
+            return engine.run_command(project, nodes[0].name, command, timeout)
         except KeyboardInterrupt:  # Ctrl-C does not reach a process in a container
             print_progress(f"The load may keep writing to the file until its {plan.seconds:g}s are over.")
             raise

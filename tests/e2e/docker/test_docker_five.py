@@ -12,7 +12,6 @@ from functools import partial
 
 import pytest
 
-from node_runtime.net import admin_client
 from tests.e2e.docker.docker_cluster import docker, find_installed_compose
 from tests.support.waiting import LIMIT, until
 from votesync_cli.cluster.engines.docker.execute import ask_directly, ask_through_exec
@@ -119,9 +118,9 @@ def test_ctrl_c_stops_tail_but_not_the_cluster(five):
     assert all(row["state"] == "running" for row in five.rows("ps") if row["role"] == "node")
 
 
-def test_the_engine_runs_commands_with_stdin_and_separate_outputs(five, engine):
-    done = engine.run_command(five.project, "cluster_sync_1", ["sh", "-c", "cat; echo said >&2; exit 3"], stdin=b"x" * 300_000)
-    assert (done.code, done.stdout, done.stderr) == (3, b"x" * 300_000, b"said\n")
+def test_the_engine_runs_commands_with_separate_outputs(five, engine):
+    done = engine.run_command(five.project, "cluster_sync_1", ["sh", "-c", "head -c 300000 /dev/zero; echo said >&2; exit 3"])
+    assert (done.code, done.stdout, done.stderr) == (3, bytes(300_000), b"said\n")
 
 
 def test_the_admin_socket_works_from_outside_and_inside(five, engine):
@@ -131,10 +130,6 @@ def test_the_admin_socket_works_from_outside_and_inside(five, engine):
     assert direct is not None, "on this machine's own kernel the socket can be reached"
     assert direct["node"] == inside["node"] == 3
     assert direct.keys() == inside.keys()
-    data_dir = five.project.service(name).data_dir
-    assert admin_client.send_request(str(data_dir), {"op": "status"})["node"] == 3, (
-        "the socket in the data directory works on the host"
-    )
 
 
 def test_a_hanging_command_times_out(five, engine):

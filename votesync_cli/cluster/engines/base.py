@@ -309,9 +309,7 @@ class Engine(Protocol):
     def raw_log(self, project: ComposeProject, name: str) -> Iterator[bytes]:
         """Yield a service's log, byte for byte and across restarts, in chunks of any size. Much faster than `logs`."""
 
-    def run_command(
-        self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
-    ) -> ExecResult:
+    def run_command(self, project: ComposeProject, name: str, command: Sequence[str], timeout: float = 10.0) -> ExecResult:
         """Run a command with the environment of a running service. `<service>:<port>` in it reaches that service."""
 
     def connect_to_node(self, project: ComposeProject, node: Service) -> Any:

@@ -41,10 +41,7 @@ class LoadPlan:
         check_range("--for", self.seconds, 0.5, 3600)
 
     def command_line(self, nodes: Mapping[int, str], name: str) -> list[str]:
-        """Return the command that generates the load, to be run next to a node. `nodes` maps ids to addresses.
-
-        Options with default values are omitted, because nodes of an older version may not know them.
-        """
+        """Return the command that generates the load, to be run next to a node. `nodes` maps ids to addresses."""
         command = ["python", "-m", "node_runtime", "bench", "--name", name]
         needs_ids = list(nodes) != list(range(len(nodes)))
         for node, address in nodes.items():

@@ -519,11 +519,9 @@ class DockerEngine(Engine, Containers, Processes):
                 environments[labelled_service(summary)] = container_environment(self._api.inspect_container(summary["Id"]))
         return {name: path for name in names if (path := find_kept_log(project, name, environments.get(name)))}
 
-    def run_command(
-        self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
-    ) -> ExecResult:
+    def run_command(self, project: ComposeProject, name: str, command: Sequence[str], timeout: float = 10.0) -> ExecResult:
         container = str(self._finder.find(project, name)["Id"])
-        return exec_in_container(self._api, container, name, command, stdin, timeout)
+        return exec_in_container(self._api, container, name, command, timeout)
 
     def connect_to_node(self, project: ComposeProject, node: Service) -> socket.socket:
         summary = self._finder.find(project, node.name)
@@ -570,9 +568,7 @@ class DockerEngine(Engine, Containers, Processes):
             sees_its_files = any(has_data_dir(service, inspected) for service in project.services if service.name == name)
             if container in self._reached_directly or sees_its_files:  # `docker exec` would fail too, only more slowly
                 raise CommandFailed(f"{name} does not respond: it is starting or stopping.", f"See {format_command('ps')}.")
-        return ask_through_exec(
-            lambda command: exec_in_container(self._api, container, name, command, b"", timeout), name, request
-        )
+        return ask_through_exec(lambda command: exec_in_container(self._api, container, name, command, timeout), name, request)
 
     def _call_sdk(self, method: str, project: ComposeProject, name: str, **options: object) -> None:
         """Call the SDK's method of this name for a service's container, or for all its replicas whose state allows it."""

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import socket
-import threading
 import time
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -18,7 +17,6 @@ from docker.api.client import APIClient
 from node_runtime.net import admin_client
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import ExecResult, no_response_error
-from votesync_cli.cluster.engines.docker.connection import NAMED_PIPE
 from votesync_cli.cluster.engines.docker.exec_stream import CHUNK_BYTES, ExecFrames, start_exec
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.polling import poll_for
@@ -56,28 +54,15 @@ def ask_through_exec(run: Callable[[Sequence[str]], ExecResult], name: str, requ
     raise CommandFailed(f"{name} does not respond: {reason}.", f"See {format_command('ps')}.")
 
 
-def exec_in_container(
-    api: APIClient, container: str, service: str, command: Sequence[str], stdin: bytes, timeout: float
-) -> ExecResult:
-    """Run a command as `docker exec -i` does. The engine cannot kill it, so after the timeout only its input is closed.
-
-    Neither the named pipe of Docker Desktop on Windows nor a connection with TLS can be closed in one direction, so `head`
-    ends the input there.
+def exec_in_container(api: APIClient, container: str, service: str, command: Sequence[str], timeout: float) -> ExecResult:
+    """Run a command as `docker exec` does, without input. The engine cannot kill it, so it goes on after the timeout.
 
     Raises: TimedOut, CommandFailed if the container does not run, EnvironmentFault.
     """
-    can_close_input = api.base_url != NAMED_PIPE and not api.base_url.startswith("https://")
-    argv = list(command)
-    if stdin and not can_close_input:
-        argv = ["/bin/sh", "-c", 'head -c "$0" | "$@"', str(len(stdin)), *command]
     with translate_sdk_errors(f"run a command in {service}"):
-        exec_id = str(api.exec_create(container, argv, stdin=bool(stdin), stdout=True, stderr=True)["Id"])
+        exec_id = str(api.exec_create(container, list(command), stdout=True, stderr=True)["Id"])
         with start_exec(api, exec_id) as sock:
             deadline = time.monotonic() + timeout
-            sock.settimeout(timeout)
-            if stdin:
-                arguments = sock, stdin, can_close_input
-                threading.Thread(target=_write_stdin, args=arguments, name="docker-exec-stdin", daemon=True).start()
             outputs = _read_outputs(sock, deadline)
         if outputs is None:
             description = f"`{' '.join(command[:5])}` in {service}"
@@ -100,14 +85,6 @@ def _read_outputs(sock: socket.socket, deadline: float) -> tuple[bytes, bytes] |
                 return bytes(stdout), bytes(frames.stderr)
             stdout += frames.decode(data)
     return None
-
-
-def _write_stdin(sock: socket.socket, data: bytes, can_close_input: bool) -> None:
-    """Write the input and close it. If the command exits first, the rest of the input is dropped."""
-    with suppress_and_log(OSError):
-        sock.sendall(data)
-        if can_close_input:
-            sock.shutdown(socket.SHUT_WR)
 
 
 def _wait_for_exit_code(api: APIClient, exec_id: str, deadline: float) -> int:

@@ -256,9 +256,7 @@ class LocalEngine(Engine, Processes):
         record = self._load_lifecycle(project).state.records.get(name)
         return find_kept_log(project, name, record.environment if record else None) or _engine_dir(project) / f"{name}.log"
 
-    def run_command(
-        self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
-    ) -> ExecResult:
+    def run_command(self, project: ComposeProject, name: str, command: Sequence[str], timeout: float = 10.0) -> ExecResult:
         """Run a command with the service's environment. `<service>:<port>` in it is replaced by that service's address."""
         lifecycle = self._load_lifecycle(project, strict=True)
         record = lifecycle.get_record(name)
@@ -268,7 +266,7 @@ class LocalEngine(Engine, Processes):
         try:
             result = run_program(
                 argv,
-                input=stdin,
+                stdin=subprocess.DEVNULL,
                 capture_output=True,
                 timeout=timeout,
                 env=services.replace_missing_votesync(record).environment,

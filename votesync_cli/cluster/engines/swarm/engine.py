@@ -382,14 +382,12 @@ class SwarmEngine(Engine, RemoteHosts):
         if errors:
             raise errors[name]
 
-    def run_command(
-        self, project: ComposeProject, name: str, command: Sequence[str], stdin: bytes = b"", timeout: float = 10.0
-    ) -> ExecResult:
+    def run_command(self, project: ComposeProject, name: str, command: Sequence[str], timeout: float = 10.0) -> ExecResult:
         """Run one of votesync's own programs in the container of the service."""
         if not is_runtime_command(command):
             raise CommandFailed("On other hosts, only votesync's own programs can be run.", "Use `docker exec` on the host.")
         with self.supervisors.connect(project, name) as link:
-            header, output = link.ask("run", stdin, timeout, command=command[3:])
+            header, output = link.ask("run", timeout=timeout, command=command[3:])
         return ExecResult(int(header["code"]), output[: header["stdout"]], output[header["stdout"] :])
 
     def connect_to_node(self, project: ComposeProject, node: Service) -> socket.socket:

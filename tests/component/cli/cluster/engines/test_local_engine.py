@@ -328,12 +328,12 @@ def test_health_uses_dockers_terms(local, launch, tmp_path):
 
 def test_run_has_the_services_environment_and_addresses(local, waiter):
     address = seen(local, waiter).client_address
-    code = "import os,sys; print(os.environ['DATA_DIR'], sys.argv[1], sys.stdin.read()); sys.exit(3)"
-    done = local.run_command(waiter, "cluster_sync_1", ["python", "-c", code, f"cluster_sync_1:{RESERVED[0]}"], stdin=b"hello")
+    code = "import os,sys; print(os.environ['DATA_DIR'], sys.argv[1]); sys.exit(3)"
+    done = local.run_command(waiter, "cluster_sync_1", ["python", "-c", code, f"cluster_sync_1:{RESERVED[0]}"])
     assert done.code == 3
-    assert done.stdout.decode().split() == [str(waiter.services[0].data_dir), address, "hello"]
+    assert done.stdout.decode().split() == [str(waiter.services[0].data_dir), address]
     with pytest.raises(TimedOut):
-        local.run_command(waiter, "cluster_sync_1", ["python", "-c", "input()\nwhile True: pass"], stdin=b"\n", timeout=0.3)
+        local.run_command(waiter, "cluster_sync_1", ["python", "-c", "while True: pass"], timeout=0.3)
     with pytest.raises(CommandFailed, match="Cannot run"):
         local.run_command(waiter, "cluster_sync_1", ["no-such-program"])
     local.kill(waiter, "cluster_sync_1")
