@@ -16,7 +16,7 @@ the default action. Therefore the functions that send a signal or change its act
 
 from __future__ import annotations
 
-import _signal  # type: ignore[import-not-found]  # `signal.signal` calls it, under whichever name the program has imported that
+import _signal  # type: ignore[import-not-found]  # the C module behind `signal`, whose functions it looks up at each call
 import functools
 import math
 import os
@@ -29,7 +29,7 @@ from typing import NamedTuple
 from node_runtime.client import background
 from node_runtime.client.background import Worker, start_thread
 from node_runtime.client.real_time import monotonic
-from node_runtime.client.sockets import wait
+from node_runtime.client.sockets import try_pause, wait
 from votesync.reports import reporting_threads
 
 _LOOK_S = 0.02  # how often the thread looks for a signal
@@ -155,6 +155,8 @@ class StopSignals:
         """If a signal has come, write or report the messages, and end the process by that signal."""
         if _C is None or self._pid != os.getpid() or not self._has_received(_C):
             return
+        if self._watcher.is_running() and not try_pause():
+            return  # the thread does it
         end = functools.partial(self._end_process, _C, self._received, self.deadline + _REPORT_S)
         try:
             for number in _SIGNALS:  # a second signal must not cut the wait short: `timeout` sends two

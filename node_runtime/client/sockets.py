@@ -57,6 +57,15 @@ def wait(readers: Sequence[int], writers: Sequence[int], seconds: float) -> bool
         return True
 
 
+def try_pause() -> bool:
+    """Let other threads run for a moment. Return False in gevent's hub, where signal handlers run, and which must not wait."""
+    try:
+        wait((), (), 0.001)
+    except AssertionError:  # gevent's `BlockingSwitchOutError`
+        return False
+    return True
+
+
 class _Tls:
     """Encrypts in memory. An `SSLSocket` would fail if gevent patches the modules after the context was made."""
 

@@ -263,3 +263,20 @@ while not handled:
 """
     done = subprocess.run([sys.executable, "-c", program], cwd=cluster.directory, timeout=LIMIT, capture_output=True)
     assert (done.returncode, done.stderr, new_texts()) == (0, b"", ["from the hub"])
+
+
+def test_a_handler_that_sends_its_signal_again_loses_nothing_under_gevent(cluster, new_texts):
+    pytest.importorskip("gevent")
+    program = """
+from gevent import monkey; monkey.patch_all()
+import logging, os, signal, threading, votesync
+logging.getLogger().addHandler(votesync.LogHandler())
+def stop(*_):
+    logging.warning("from the hub")
+    os.kill(os.getpid(), signal.SIGTERM)
+signal.signal(signal.SIGALRM, stop)
+signal.setitimer(signal.ITIMER_REAL, 0.05)
+threading.Event().wait(1000)
+"""
+    done = subprocess.run([sys.executable, "-c", program], cwd=cluster.directory, timeout=LIMIT, capture_output=True)
+    assert (done.returncode, done.stderr, new_texts()) == (-signal.SIGTERM, b"", ["from the hub"])
