@@ -13,6 +13,7 @@ from functools import partial
 from node_runtime.client.calls import Append, Call, Closed
 from node_runtime.client.places import Where
 from node_runtime.client.real_time import monotonic
+from node_runtime.client.sockets import try_pause
 from node_runtime.client.writer import LOGGER, LogSettings
 from node_runtime.protocol.formatting import plural
 from votesync.blocking import BlockingDriver, PerProcess
@@ -26,6 +27,7 @@ __all__ = ["CAPACITY", "LogHandler", "to_single_line"]
 
 CAPACITY = 10_000  # the default limit on records that wait for the cluster
 DROP_REPORT_INTERVAL_S = 10.0
+PATIENCE_S = 3.0  # a cluster that has acknowledged nothing for this long counts as down
 
 
 class _RecordQueue(BlockingDriver):
@@ -41,6 +43,7 @@ class _RecordQueue(BlockingDriver):
         self._overflowed = 0
         self._written = 0
         self._failed = 0
+        self._progress_at = 0.0  # when a record was last written, or added to an empty queue
         self._announced = 0  # dropped records that a line in the file mentions, or will
         self._reported = (0, 0)  # the counters at the last warning on stderr
         self._reported_drops = 0
@@ -54,17 +57,23 @@ class _RecordQueue(BlockingDriver):
         return self._overflowed + self._failed
 
     @property
+    def _waiting(self) -> int:
+        return self._queued - self._written - self._failed
+
+    @property
     def has_messages(self) -> bool:
         """Whether records wait, or were dropped and neither the file nor the latest report mentions them."""
         return self.writer.is_busy or (self.dropped > self._announced and self._reported != (self._queued, self._overflowed))
 
     def put(self, text: str) -> None:
-        """Queue a record, or count it as dropped."""
+        """Queue a record. If the queue is full, wait for room, or count the record as dropped if the cluster is down."""
         exit_hooks.cover_forked_child()
         has_worker = True
         while self._unsent:
             has_worker = self._submit_text(self._unsent.pop(0), self._record_done)
-        if self._queued - self._written - self._failed >= self._capacity:
+        if not self._waiting:
+            self._progress_at = monotonic()
+        if self._waiting >= self._capacity and not self._wait_for_room():
             self._overflowed += 1
             self._last_error = ""
         else:
@@ -83,6 +92,21 @@ class _RecordQueue(BlockingDriver):
             self._report(reason)
             super().finish()
 
+    def _wait_for_room(self) -> bool:
+        """Wait until the queue has room. Return False if the cluster is down, or if this thread cannot wait."""
+        while self._waiting >= self._capacity:
+            if not self._waiting or self._is_cluster_down() or self.is_interrupted or not try_pause():
+                return False
+        return True
+
+    def _is_cluster_down(self) -> bool:
+        session = self.writer.session
+        if monotonic() >= self._progress_at + PATIENCE_S or session.refusal is not None:
+            return True
+        if not session.name:
+            return self.writer.search_error is not None
+        return not session.is_ready and session.failover.failures >= len(session.failover.nodes) > 0
+
     def _step(self, call: Call | None = None) -> float:
         seconds = super()._step(call)
         # For the drops that no record follows. In another thread, because stderr may lead to `logging`, which may wait here.
@@ -96,9 +120,7 @@ class _RecordQueue(BlockingDriver):
             return
         self._reported_drops = self.dropped
         self._report_drops_at = monotonic() + DROP_REPORT_INTERVAL_S
-        is_served = self.writer.session.is_ready
-        delay = "records come faster than the nodes acknowledge them" if is_served else self.writer.explain_delay()
-        cause = self._last_error or f"the queue is full: {delay}."
+        cause = self._last_error or f"the queue is full: {self.writer.explain_delay()}."
         write(f"dropped {plural(self.dropped, 'log record')} so far: {cause}")
 
     def _drain_records(self) -> str | None:
@@ -112,7 +134,7 @@ class _RecordQueue(BlockingDriver):
     def _report(self, reason: str | None) -> None:
         lost = self.dropped - self._announced
         if reason is not None:
-            lost += self._queued - self._written - self._failed
+            lost += self._waiting
         if lost and self._reported != (self._queued, self._overflowed):
             self._reported = (self._queued, self._overflowed)
             report_loss(lost, "log record", reason or self._last_error or "the handler's capacity was exceeded.")
@@ -128,6 +150,7 @@ class _RecordQueue(BlockingDriver):
             if missing:
                 self._announced += missing
                 self._submit_text(f"votesync: {missing} log records were dropped here", partial(self._notice_done, missing))
+            self._progress_at = monotonic()
             self._written += 1
         elif isinstance(call.error, Closed) and not call.messages[0].seq:
             self._unsent.append(call.messages[0].text)
@@ -150,8 +173,8 @@ class LogHandler(ClusterHandler):
     Args:
         where: The cluster, as for `votesync.open`.
         level: The lowest level of the records to write.
-        capacity: How many records may wait while the cluster is down. Further records are dropped and counted in `dropped`,
-            and lines on stderr and in the file say how many.
+        capacity: How many records may be queued. A further one waits for room, unless the cluster is down. Then it is dropped
+            and counted in `dropped`, and lines on stderr and in the file say how many.
         session: The writer's name in the file, as for `votesync.open`.
         history: Whether or where to record what is sent, as for `votesync.open`.
 
@@ -192,7 +215,7 @@ class LogHandler(ClusterHandler):
         return bool(super().handle(record))
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Format `record`, and queue it without waiting. As in every handler, an error goes to `handleError`."""
+        """Format `record`, and queue it. As in every handler, an error goes to `handleError`."""
         try:
             queue = self._queues.get() or self._new_queue()
             queue.put(to_single_line(self.format(record)))

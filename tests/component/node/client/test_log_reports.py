@@ -1,9 +1,11 @@
 """A handler tells of dropped records while the program runs, and no loss is hidden under uvicorn or before `os._exit`."""
 
 import logging
+import math
 import os
 import re
 import signal
+import socket
 import subprocess
 import sys
 import urllib.request
@@ -11,6 +13,7 @@ import urllib.request
 import pytest
 
 import votesync
+from node_runtime.client import background
 from tests.support.cli import ROOT
 from tests.support.ports import free_port, listens
 from tests.support.waiting import LIMIT, until
@@ -43,13 +46,34 @@ def emit(handler, count):
         handler.handle(logging.makeLogRecord({"msg": "record"}))
 
 
-def test_a_burst_is_not_blamed_on_a_cluster_that_answers(drop_reports, cluster):
-    handler = votesync.LogHandler(cluster.directory, capacity=1)
-    emit(handler, 1)
-    handler.flush()
-    until(lambda: emit(handler, 10) or handler.dropped, "a drop")
-    assert until(drop_reports, "the report")[0].endswith("records come faster than the nodes acknowledge them.")
+@pytest.mark.parametrize("place", [".", "compose.yml"], ids=["found at once", "found by the command line"])
+def test_a_burst_beyond_the_capacity_is_written_whole(cluster, monkeypatch, place):
+    monkeypatch.setattr(log_handler, "PATIENCE_S", LIMIT)
+    log = votesync.open(cluster.directory)
+    start = log.append("start")
+    handler = votesync.LogHandler(cluster.directory / place, capacity=10)
+    emit(handler, 200)
     handler.close()
+    assert handler.dropped == 0
+    assert [entry.text for entry in log.read(after=start)] == ["record"] * 200
+
+
+def test_a_full_queue_does_not_wait_for_nodes_that_refuse_connections(monkeypatch):
+    monkeypatch.setattr(log_handler, "PATIENCE_S", math.inf)
+    handler = votesync.LogHandler(f"127.0.0.1:{free_port()}", capacity=10)
+    emit(handler, 200)
+    assert handler.dropped == 190
+    handler.close()
+
+
+def test_a_full_queue_stops_waiting_for_a_node_that_never_answers(monkeypatch):
+    monkeypatch.setattr(log_handler, "PATIENCE_S", 0.05)
+    monkeypatch.setattr(background, "EXIT_TIMEOUT_S", 0.05)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        handler = votesync.LogHandler(f"127.0.0.1:{silent.getsockname()[1]}", capacity=10)
+        emit(handler, 200)
+        assert handler.dropped == 190
+        handler.close()
 
 
 def test_invariant_118_the_first_drop_is_reported_with_its_cause_and_the_next_ones_are_not(drop_reports, monkeypatch, cluster):
