@@ -161,6 +161,7 @@ class _AtExit:
     def __del__(self) -> None:
         if self._pid == os.getpid():  # `multiprocessing` clears `atexit` at the start of a forked child
             self._hooks._run_last()
+            self._hooks._signals.await_thread()
 
 
 class _ExitAfterHooks:

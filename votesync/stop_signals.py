@@ -124,6 +124,13 @@ class StopSignals:
         self._forget_parent()
         self.release()
 
+    def await_thread(self) -> None:
+        """Wait until the thread has ended. If it woke up while the interpreter is freed, that could abort the process."""
+        deadline = monotonic() + _REPORT_S
+        while self._pid == os.getpid() and self._watcher.is_running() and monotonic() < deadline:
+            if not try_pause():
+                return
+
     def _set_actions(self, c: _CFunctions) -> None:
         for number in _SIGNALS:
             if c.get_action(number) in (_DEFAULT, c.sigignore) and _signal.getsignal(number) == _DEFAULT:
