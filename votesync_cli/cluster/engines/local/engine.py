@@ -156,7 +156,7 @@ class LocalEngine(Engine, Processes):
                 lifecycle.require_state(name, "running")
             else:
                 record = dataclasses.replace(services.replace_missing_votesync(record), user=_user_for(project, record))
-                record = services.add_engine_dir(project, record, _engine_dir(project))  # an older version's record lacks it
+                record = services.add_engine_dir(project, record, _engine_dir(project))  # the record may lack it
                 lifecycle.restart(record, self._reserve_ports(project, lifecycle, name))
                 _record_line_times(project, lifecycle.state, record)
 

@@ -41,7 +41,8 @@ def run(tmp_path):
     journal.mkdir(parents=True)
     (journal / "00000001.log").write_bytes(b"VSJL" + bytes(4092))
     (path / store.LOCK).write_text("12\n")
-    return store.write_run(store.Run(path, "lab", "local", 5, 5, NOON, NOON, NOON))
+    store.write_run(store.Run(path, "lab", "local", 5, 5, NOON, NOON, NOON))
+    return store.read_run(path)
 
 
 def few(size: int) -> CopyBudget:
