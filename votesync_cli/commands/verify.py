@@ -112,12 +112,7 @@ def verify(
                 raise
             log_suppressed_error()
     report = replace(_add_compose_error(report, subject), is_strict=strict)
-    if not is_for_program:
-        return replace(report, is_brief=True)
-    if global_options.json:
-        _print_state_of_run(report)
-    _print_reservations(report)
-    return report
+    return _print_on_stderr(report, is_json=global_options.json) if is_for_program else replace(report, is_brief=True)
 
 
 # \b keeps Click from wrapping these lines.
@@ -146,12 +141,15 @@ def _print_state_of_run(report: Report) -> None:
         print_progress(f"The services printed:{format_quote(lines)}")
 
 
-def _print_reservations(report: Report) -> None:
-    """Print on stderr why the file may say little about the current code."""
+def _print_on_stderr(report: Report, *, is_json: bool) -> Report:
+    """Print what stdout lacks in a pipe or with JSON, such as a doubt about the current code. Return the report."""
+    if is_json:
+        _print_state_of_run(report)
     if report.older_lines:
         print_progress(f"{report.older_lines} {report.next_step}".rstrip())
     if report.caveat:
         print_progress(report.caveat)
+    return report
 
 
 def _run_self_test(

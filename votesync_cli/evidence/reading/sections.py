@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from itertools import chain
 
 from votesync_cli.advice import format_command
@@ -11,6 +12,7 @@ from votesync_cli.evidence.reading.earlier_runs import has_written, list_own_log
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.missing_file import describe_rollback
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, group_by_node
+from votesync_cli.evidence.runs.store import Run
 from votesync_cli.sections.markers import has_marker_word
 from votesync_cli.sections.reader import PrintedSections, describe_nested_sections, explain_unusable_sections, read_sections
 
@@ -23,6 +25,11 @@ def read_printed_sections(run_evidence: RunEvidence) -> PrintedSections:
     starts = {part.run.name: part.start for part in run_evidence.file_history.parts if part.run}
     known = [run for run in run_evidence.earlier_runs if run.name in starts]
     runs = [run for run in known if has_written(run, run_evidence.file, starts[run.name])]
+    return _read_with_runs(run_evidence, runs)
+
+
+def _read_with_runs(run_evidence: RunEvidence, runs: Sequence[Run]) -> PrintedSections:
+    """Read what the nodes printed in this run and in those earlier ones."""
     earlier_logs = [LogFiles(list_own_logs(run)) for run in runs]
     try:
         outputs = [_select_marker_lines(logs) for logs in (*earlier_logs, run_evidence.logs)]

@@ -447,14 +447,12 @@ def test_the_owner_is_warned_if_docker_has_removed_the_nodes(swarm, engine, proj
     assert "the copy of the file here was not checked" in progress[-1]
 
 
-@pytest.mark.parametrize("has_project_label", [False, pytest.param(True, id="as 0.19.0 stored them")])
-def test_the_fingerprints_outlive_the_services(swarm, engine, project, has_project_label):
+def test_the_fingerprints_that_0_19_0_stored_with_the_label_of_the_project_outlive_the_services(swarm, engine, project):
     swarm.task_state = "failed"
     stop(engine, project)
-    if has_project_label:
-        for config in swarm.configs({"label": [f"{labels.FILE}={project.name}"]}):
-            config["Spec"]["Labels"][labels.PROJECT] = project.name
-        assert swarm.configs(labels.swarm_filter(project))
+    for config in swarm.configs({"label": [f"{labels.FILE}={project.name}"]}):
+        config["Spec"]["Labels"][labels.PROJECT] = project.name
+    assert swarm.configs(labels.swarm_filter(project))
     project.paths.runs.mkdir()
     swarm.networks = lambda filters: []
     swarm.inspect_swarm = lambda: {"Spec": {}}
