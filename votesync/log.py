@@ -22,6 +22,7 @@ from node_runtime.client import background
 from node_runtime.client.async_driver import AsyncDriver, run_query_async, sleep, time_limit
 from node_runtime.client.calls import Append, AwaitCalls, Call, Cancel, Closed, Flush
 from node_runtime.client.credentials import AccessError
+from node_runtime.client.failover import Link
 from node_runtime.client.places import NoClusterError, Where
 from node_runtime.client.queries import WrittenQuery
 from node_runtime.client.real_time import monotonic
@@ -34,7 +35,7 @@ from votesync.blocking import BlockingDriver, PerProcess, drive_here
 from votesync.drain import INTERRUPTED, Drain, Posts
 from votesync.entries import Entry, to_datetime
 from votesync.exit_hooks import exit_hooks
-from votesync.posts import PostFuture, PostTask, PostTasks
+from votesync.posts import PostFuture, PostTask, PostTasks, call_in_loop
 from votesync.read_async import AsyncReader
 from votesync.read_blocking import read_entries
 from votesync.read_cursor import Cursor
@@ -139,9 +140,8 @@ class _AsyncWriter(AsyncDriver):
         self.tasks = PostTasks()
         self.session_name = ""  # outlives the event loop
         self._drain = Drain(self.writer, settings.locator)
-        self._drain_lock = threading.Lock()  # held by a thread that drives the writer in place of the event loop
+        self._step_lock = threading.RLock()  # keeps the event loop from the writer while `finish` drives it in another thread
         self._callers = 0
-        self._thread = threading.current_thread()
         exit_hooks.add(self, order=0)
 
     def __del__(self, getpid: Callable[[], int] = os.getpid, is_finalizing: Callable[[], bool] = sys.is_finalizing) -> None:
@@ -156,10 +156,20 @@ class _AsyncWriter(AsyncDriver):
             self._start()
         self._pump_soon()
 
+    def pump(self) -> None:
+        """See `AsyncDriver`."""
+        with self._step_lock:
+            super().pump()
+
+    def heard(self, link: Link, reply: dict[str, Any]) -> None:
+        """See `AsyncDriver`."""
+        with self._step_lock:
+            super().heard(link, reply)
+
     async def run(self, call: Call) -> None:
         """Make a call, and return when it is done."""
         done = self.loop.create_future()
-        call.on_done = lambda _: None if done.done() or self.loop.is_closed() else done.set_result(None)
+        call.on_done = lambda _: call_in_loop(self.loop, lambda: None if done.done() else done.set_result(None))
         self.submit(call)
         self._callers += 1
         try:
@@ -184,33 +194,16 @@ class _AsyncWriter(AsyncDriver):
         return self.posts.has_messages
 
     def finish(self) -> None:
-        """At the end of the process, wait for the posts, and report those that are not acknowledged."""
+        """At the end of the process, send the posts without the event loop, which may never run again, and report the rest."""
         if not self.posts.needs_drain:
             return
         reason: str | None = INTERRUPTED
         try:
-            is_loop_stopped = self._thread is threading.current_thread() or not self._thread.is_alive()
-            reason = self._drain_without_loop() if is_loop_stopped else self._await_posts()
+            with self._step_lock:
+                drive_here(self.writer, self._drain.plan_calls())
+                reason = self._drain.failure
         finally:
             self.posts.finish(reason)
-
-    def _drain_without_loop(self) -> str | None:
-        if not self._drain_lock.acquire(blocking=False):
-            return self._await_posts()
-        try:
-            drive_here(self.writer, self._drain.plan_calls())
-        finally:
-            self._drain_lock.release()
-        return self._drain.failure
-
-    def _await_posts(self) -> str | None:
-        """Wait while another thread sends the posts. If some are left, return the reason."""
-        calls = [*self.posts.pending]
-        deadline = exit_hooks.choose_deadline()
-        while calls and self.posts.needs_drain and monotonic() < deadline:
-            time.sleep(background.JOB_POLL_S)
-            calls = [call for call in calls if not call.is_done]
-        return "the program ended before the acknowledgement." if calls else None
 
     async def _finish_posts(self) -> None:
         reason: str | None = INTERRUPTED
@@ -246,7 +239,8 @@ class _AsyncWriter(AsyncDriver):
         self._stop()
 
     def _stop(self) -> None:
-        self.writer.abort(Closed("the log was closed"))
+        with self._step_lock:
+            self.writer.abort(Closed("the log was closed"))
         super()._stop()
 
     def _advance(self, now: float) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 from collections.abc import Callable, Generator
 from concurrent.futures import Future
 from functools import partial
@@ -15,6 +16,15 @@ from votesync.drain import Posts
 from votesync.entries import Entry
 
 GetEntries = Callable[[Append], list[Entry]]  # returns the entries of a finished call, or raises its error
+
+
+def call_in_loop(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> None:
+    """Call `callback` at once if this thread runs `loop`, or else when the loop runs next. A closed loop never calls it."""
+    if asyncio._get_running_loop() is loop:
+        callback()
+        return
+    with contextlib.suppress(RuntimeError):  # the loop is closed
+        loop.call_soon_threadsafe(callback)
 
 
 class PostFuture(Future[Entry]):
@@ -110,8 +120,7 @@ class PostTask(asyncio.Task[Entry]):
         return None
 
     def _settle(self) -> None:
-        if not self.get_loop().is_closed():
-            self._has_ended.set()
+        call_in_loop(self.get_loop(), self._has_ended.set)
         self._posts.note_done(self._call)
 
 

@@ -23,6 +23,7 @@ from node_runtime.client import background
 background.EXIT_TIMEOUT_S = float(os.environ["EXIT_TIMEOUT_S"])
 signal.signal(signal.SIGHUP, signal.SIG_DFL)  # `nohup` may have started the tests
 TEXTS = [f"{{os.environ['NAME']}} {{number}}" for number in range({COUNT})]
+logging.getLogger("asyncio").disabled = True  # its debug mode warns of slow steps
 logger = logging.Logger("program")
 def record(texts=TEXTS):
     if not logger.handlers:
@@ -59,6 +60,15 @@ async def main():
     await asyncio.Event().wait()
 asyncio.run(main())
 """,
+    "async posts in a blocked loop": """
+async def main():
+    await post_async()
+    await asyncio.sleep(0)
+    ready()
+    hang_in_c()
+asyncio.run(main(), debug=True)
+""",
+    "async posts in a stopped loop": "asyncio.new_event_loop().run_until_complete(post_async()); ready(); hang_in_c()",
     "only a thread uses the library": "threading.Thread(target=lambda: [record(), ready(), threading.Event().wait()]).start()",
     "the main thread is in C code": "record(); ready(); hang_in_c()",
     "the program is busy": "record(); ready()\nwhile True: pass",
