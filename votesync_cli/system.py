@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import functools
 import os
 import re
 import signal
@@ -19,6 +20,10 @@ from node_runtime.platform import IS_POSIX, STOP_SIGNALS, full_fsync, is_readabl
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 
 EOF_KEYS = "Ctrl-D" if IS_POSIX else "Ctrl-Z and Enter"  # the keys that end input on a terminal
+# For advice. Overwriting leaves a file its owner and its mounts, unless it cannot be written; copying keeps the source's mode.
+OVERWRITE_COMMAND = "cp -f --" if IS_POSIX else "copy /Y"
+COPY_COMMAND = "cp -p --" if IS_POSIX else "copy /Y"
+REMOVE_COMMAND = "rm -f --" if IS_POSIX else "del /Q"
 
 _ENABLE_VIRTUAL_TERMINAL_PROCESSING = 4
 
@@ -55,7 +60,15 @@ def is_open_for_writing(path: os.PathLike[str]) -> bool:
     always False. Raises: OSError.
     """
     with open(path, "rb") as file:
-        return _take_lease(file.fileno(), is_exclusive=False) == errno.EAGAIN and not _is_on_network(file.fileno())
+        return not try_to_delay_writers(file.fileno())
+
+
+def try_to_delay_writers(handle: int) -> bool:
+    """Let every `open` for writing wait until this handle for reading is closed, if the system allows that.
+
+    Return False if the file is known to be open for writing; see `is_open_for_writing`.
+    """
+    return _take_lease(handle, is_exclusive=False) != errno.EAGAIN or _is_on_network(os.fstat(handle).st_dev)
 
 
 def delay_other_opens(handle: int) -> None:
@@ -73,14 +86,15 @@ def _take_lease(handle: int, *, is_exclusive: bool) -> int | None:
         fcntl.fcntl(handle, fcntl.F_SETSIG, signal.SIGURG)  # which is ignored; the usual SIGIO would end this process
         fcntl.fcntl(handle, fcntl.F_SETLEASE, fcntl.F_WRLCK if is_exclusive else fcntl.F_RDLCK)
     except OSError as error:
-        log_suppressed_error()
+        if error.errno != errno.EAGAIN:  # which is an answer, and a caller may ask thousands of times
+            log_suppressed_error()
         return error.errno
     return None
 
 
-def _is_on_network(handle: int) -> bool:
-    """Return whether a file is on NFS or SMB, which also refuse a lease if their server has not granted one."""
-    device = os.fstat(handle).st_dev
+@functools.cache
+def _is_on_network(device: int) -> bool:
+    """Return whether a device is NFS or SMB, which also refuse a lease if their server has not granted one."""
     pattern = rf"^\d+ \d+ {os.major(device)}:{os.minor(device)} .* - (nfs|cifs|smb)"
     with open("/proc/self/mountinfo", encoding="utf-8", errors="replace") as mounts:
         return re.search(pattern, mounts.read(), re.MULTILINE) is not None

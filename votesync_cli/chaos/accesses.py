@@ -9,6 +9,7 @@ from typing import Literal, NamedTuple, Protocol
 # `open` is all that a lease shows of a write. `empty` includes a removal, and `replace` is a rename onto the file.
 Operation = Literal["read", "write", "append", "resize", "empty", "replace", "open"]
 QUOTED_BYTES = 80  # of what a call has read or written
+TURN_GAP_S = 0.02  # a write that follows the node's previous one so soon belongs to the same turn
 _KEPT_ACCESSES = 5  # of each node
 
 

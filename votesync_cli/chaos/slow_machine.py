@@ -12,13 +12,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
-from votesync_cli.chaos.accesses import AccessHistory, Arrived, Done, Update
+from votesync_cli.chaos.accesses import TURN_GAP_S, AccessHistory, Arrived, Done, Update
 from votesync_cli.chaos.lost_updates import find_lost_update
 from votesync_cli.chaos.slow_plan import SlowPlan, Write
 from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS
 from votesync_cli.sections.reader import CriticalSection
 
-_TURN_GAP_S = 0.02  # a write that follows the node's previous one so soon belongs to the same turn
 _LATER_WRITE_S = 0.05  # for which the later writes of a turn are held; the last one may come after the lock is released
 _HELD_LATER_WRITES = 3  # of each turn
 _READ_S = 2.0
@@ -192,7 +191,7 @@ class SlowTest:
         """Choose the delay of a write while no other delay is active."""
         last = self.history.last_change
         own = last if last and last.node == write.node else None
-        is_soon = own is not None and write.at - own.at < _TURN_GAP_S
+        is_soon = own is not None and write.at - own.at < TURN_GAP_S
         # A reader should not meet an empty file for long. But a node that appends later may have emptied it only at its start.
         is_file_empty = own is not None and own.operation == "empty" and (is_soon or write.operation != "append")
         if (is_soon or is_file_empty) and self.history.writers:

@@ -21,7 +21,8 @@ from votesync_cli.chaos.slow_findings import describe_finding, list_involved_nod
 from votesync_cli.chaos.slow_gaps import Coverage, list_gaps
 from votesync_cli.chaos.slow_machine import BeginDelay, EndDelay, Progress, SlowTest, TwoWriters
 from votesync_cli.chaos.slow_plan import SLOW_KIND, SlowPlan, draw_delays
-from votesync_cli.chaos.tracer import Tracer
+from votesync_cli.chaos.slow_stop import TurnHolder
+from votesync_cli.chaos.tracer import Tracer, name_traced_containers
 from votesync_cli.cluster.engines.any_engine import fetch_files
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.cluster.engines.polling import query_in_parallel
@@ -58,6 +59,7 @@ class SlowRun(ChaosRun):
     check_run: Callable[[], Report]
     starts_nodes: bool = False
     _test: SlowTest = field(init=False)
+    _had_content: bool = field(init=False)
     _observer: Observer = field(init=False)
     _tracer: Tracer | None = None
     _lease: Lease | None = None  # if there is no tracer, or that has a problem
@@ -78,6 +80,7 @@ class SlowRun(ChaosRun):
         ChaosRun.__post_init__(self)
         plan = SlowPlan(len(self.nodes), draw_delays(self.seed, len(self.nodes)), self.starts_nodes)
         self._test = SlowTest([node.name for node in self.nodes], plan, self.seconds)
+        self._had_content = self._has_content()
 
     @property
     def nodes(self) -> Sequence[Service]:
@@ -137,6 +140,13 @@ class SlowRun(ChaosRun):
         self._is_cancelled.set()
         if self._worker:
             self._worker.exception()
+
+    def hold_next_turn(self, holder: TurnHolder) -> contextlib.AbstractContextManager[None]:
+        """Return a context in which to stop the nodes after the test, between two of their turns."""
+        self.growth.measure_size(self.read_time())
+        if not (self._had_content or self._has_content()):
+            return contextlib.nullcontext()
+        return holder.hold_next_turn(can_trace=not self._lease, may_overlap=isinstance(self._test.finding, TwoWriters))
 
     def wait_for_round(self, limit: float) -> Ending:
         """Wait as after other faults, but only briefly after a finding. A file of another format has no rounds to wait for."""
@@ -271,11 +281,7 @@ class SlowRun(ChaosRun):
                 self._handle_event(Done(call.call, call.node, None, call.at))
             self._take_lease()
         elif self.read_time() > self._listed_at + (_CHECK_INTERVAL_S if self._has_started.is_set() else _LIST_INTERVAL_S):
-            replicas = {node.name for node in self.nodes}
-            names = self.engine.containers.name_containers(self.project)
-            tracer.follow_containers(
-                {key: name if name in replicas else name.removesuffix("#1") for key, name in names.items()}
-            )
+            tracer.follow_containers(name_traced_containers(self.engine.containers, self.project))
             self._listed_at = self.read_time()
 
     def _observe_progress(self) -> Progress:

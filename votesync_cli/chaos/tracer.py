@@ -19,6 +19,13 @@ _DELAYED_SHARE = 0.3  # of the sends, so that requests cross
 _LONGEST_SEND_DELAY_S = 0.15
 
 
+def name_traced_containers(containers: Containers, project: ComposeProject) -> dict[str, str]:
+    """Return the name of each container by its ID. Only the replicas of a node that has several get a number."""
+    replicated = {node.name for node in project.nodes if node.replicas > 1}
+    names = containers.name_containers(project)
+    return {key: name if name.partition("#")[0] in replicated else name.removesuffix("#1") for key, name in names.items()}
+
+
 class Tracer:
     """An `Observer` with ptrace. It has a `problem` at once if the engine or its kernel refuses that."""
 

@@ -18,6 +18,7 @@ from votesync_cli.cluster.project.path_text import remove_directories
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
 from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.reading.voting import logs_votes
+from votesync_cli.evidence.runs.file_copies import delay_writers
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.chaos_setup import ChaosSettings, prepare_run
 from votesync_cli.operations.file_watch import FileWatch
@@ -46,7 +47,10 @@ def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosRe
                     _repeat_finished_clients(run)
                 run.execute()
             ending, failures = _wait_for_nodes(run, traffic, settings.drain, statuses, keeps_nodes=not is_stopped_next)
-        checked = _check_file(run, ending, is_stopped_next=is_stopped_next)
+        # Nodes that still run may be within a rewrite. Those that write rounds have to go on, since the check awaits one.
+        may_rewrite = run.project.declared_file and not run.growth.messages
+        with delay_writers(run.project.output) if may_rewrite else contextlib.nullcontext():
+            checked = _check_file(run, ending, is_stopped_next=is_stopped_next)
         result = _judge_run(run, checked, traffic, settings, ending, failures, obstacle)
         _save_verdict(run, checked.run_evidence, result, settings)
         if not is_stopped_next:

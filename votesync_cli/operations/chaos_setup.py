@@ -20,6 +20,7 @@ from votesync_cli.chaos.plan import draw_chaos_plan, without_roles
 from votesync_cli.chaos.run import ChaosRun
 from votesync_cli.chaos.slow_plan import SLOW_KIND
 from votesync_cli.chaos.slow_run import SlowRun, list_signs
+from votesync_cli.chaos.slow_stop import TurnHolder
 from votesync_cli.cluster.deploy.fault_hints import name_active_faults
 from votesync_cli.cluster.deploy.readiness import agreed_leader
 from votesync_cli.cluster.engines import context
@@ -27,12 +28,13 @@ from votesync_cli.cluster.engines.any_engine import fetch_files
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.node_status import no_links_error, query_node_statuses, wait_for_client_ports
 from votesync_cli.cluster.project import project_files
+from votesync_cli.cluster.project.file_set import advise_on_putting_back
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, Interrupted, UsageError
 from votesync_cli.evidence.cluster_advice import explain_missing_majority
 from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.runs import recorder, store
-from votesync_cli.evidence.runs.file_copies import has_all_of, keep_file, keep_for_good
+from votesync_cli.evidence.runs.file_copies import has_all_of, keep_before_test, keep_during_test, report_old_file
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import ReplacementRefused
 from votesync_cli.operations.remove import remove_project
@@ -43,7 +45,6 @@ from votesync_cli.progress import (
     is_progress_on_terminal,
     print_note,
     print_progress,
-    print_warning,
     redirect_progress,
 )
 from votesync_cli.result import PagePart, plural
@@ -99,6 +100,8 @@ def prepare_run(options: GlobalOptions, settings: ChaosSettings, cleanup: contex
         wait_for_client_ports(engine, project)
         statuses = query_node_statuses(engine, project, RESPONSE_TIMEOUT_S)
     obstacle = note_earlier_problems(statuses) if statuses else ""
+    if project.node_kind.is_hand_written:  # a fault may end a node within a rewrite, or make two nodes write at once
+        cleanup.enter_context(keep_during_test(project))
     recorder.ensure_open_run(project, engine.name)
     run = _create_run(options, engine, project, settings, statuses)
     _print_plan(run, settings)
@@ -127,10 +130,10 @@ def _start_first(
     _choose_kinds(project, settings.kinds)  # a refusal must come before anything is moved
     if not (settings.fresh or _prepare_stopped_project(options, project, settings)):
         return None
-    begun = []
+    begun: list[tuple[SlowRun, evaluation.ClientTraffic]] = []
     old = OldCluster()
-    had_content = project.output.is_file() and bool(file_size(project.output))
-    copy = _keep_file_before_test(project) if had_content and not settings.fresh else None
+    if not settings.fresh:
+        cleanup.enter_context(_keep_file_before_test(project))
 
     @contextlib.contextmanager
     def begin_run(project: ComposeProject) -> Iterator[None]:
@@ -140,16 +143,20 @@ def _start_first(
         if old.old_file:
             cleanup.callback(_mention_old_content, run, old, settings)
         _print_plan(run, settings)
-        with run.watch_start(creates_file=settings.fresh):
-            cleanup.callback(run.cancel)
-            yield
+        with contextlib.ExitStack() as on_failure:
+            if not settings.fresh:
+                on_failure.callback(_kill_between_turns, run)
+            with run.watch_start(creates_file=settings.fresh):
+                cleanup.callback(run.cancel)
+                yield
+            on_failure.pop_all()
 
     stopping = cleanup.enter_context(contextlib.ExitStack())  # it ends after the test has let the nodes go
     command = f"chaos {settings.format_options()}{' --fresh' if settings.fresh else ''}"
     with treat_termination_as_interrupt(), advise_for(replace(get_project_flags(), in_place_of_up=command)):
         start_cluster(options, {}, fresh=settings.fresh, watcher=begin_run if is_slow_test else contextlib.nullcontext, old=old)
     if not settings.fresh:
-        stopping.enter_context(_remove_afterwards(options, project, copy, had_content=had_content))
+        stopping.enter_context(_remove_afterwards(options, project, begun[0][0]))
     return begun[0] if begun else None
 
 
@@ -173,24 +180,34 @@ def _prepare_stopped_project(options: GlobalOptions, project: ComposeProject, se
     return True
 
 
-def _keep_file_before_test(project: ComposeProject) -> Path | None:
-    """Return a copy of the file that no start or `down` removes, and say where it is. Return None if none can be made.
+@contextlib.contextmanager
+def _keep_file_before_test(project: ComposeProject) -> Iterator[None]:
+    """Keep a copy of the file, and say where. However the block ends, say how to put it back if the file has lost any of it.
 
-    The spare copy of a start is not enough. Each later start replaces it, and the test may stop a node while that rewrites
-    the file.
+    The spare copy of a start is not enough, since a start goes on without one. Raises: EnvironmentFault.
     """
-    with store.warn_on_failure(f"no copy of {project.output.name} is kept"):
-        copy = keep_for_good(project, keep_file(project))
-        print_note(f"What {project.output.name} has now is also kept in {project_files.relative_to_cwd(copy)}.")
-        return copy
-    return None
+    name = project.output.name
+    copy = keep_before_test(project)
+    if copy:
+        print_note(f"What {name} has now is also kept in {project_files.relative_to_cwd(copy)}.")
+    try:
+        yield
+    finally:
+        with store.warn_on_failure(f"it is unknown whether {name} still has its old content"):
+            if copy and not has_all_of(project.output, copy):
+                report_old_file(project, copy, "the test")
+
+
+def _kill_between_turns(run: SlowRun) -> None:
+    """End the nodes of a start that has failed, before its rollback removes them at any moment."""
+    holder = TurnHolder(run.engine, run.project)
+    with run.hold_next_turn(holder):
+        holder.kill_nodes()
 
 
 @contextlib.contextmanager
-def _remove_afterwards(
-    options: GlobalOptions, project: ComposeProject, copy: Path | None, *, had_content: bool
-) -> Iterator[None]:
-    """Do what `down` does, however the block ends. Name the copy of the file's old content if the file has lost that."""
+def _remove_afterwards(options: GlobalOptions, project: ComposeProject, run: SlowRun) -> Iterator[None]:
+    """Do what `down` does, however the block ends, but between two turns of the nodes."""
     with treat_termination_as_interrupt():
         try:
             yield
@@ -199,14 +216,9 @@ def _remove_afterwards(
             raise Interrupted("Interrupted: the project is stopped again.", hint) from None
         finally:
             print_progress("Stopping the project, which the test has started.")
-            remove_project(options, project, record=True)
-            name = project.output.name
-            if had_content and project.output.is_file() and not file_size(project.output):
-                print_warning(f"{name} is empty now. A node may have been stopped while it was rewriting the file.")
-            with store.warn_on_failure(f"it is unknown whether {name} still has its old content"):
-                if copy and not has_all_of(project.output, copy):
-                    place = project_files.relative_to_cwd(copy)
-                    print_note(f"{name} no longer has all that it had before the test. The old file is in {place}.")
+            remove_project(
+                options, project, record=True, guard=lambda engine, _: run.hold_next_turn(TurnHolder(engine, project))
+            )
 
 
 def _mention_old_content(run: SlowRun, old: OldCluster, settings: ChaosSettings) -> None:
@@ -216,8 +228,9 @@ def _mention_old_content(run: SlowRun, old: OldCluster, settings: ChaosSettings)
     start = f"A node read {project_files.relative_to_cwd(run.project.output)} while it was still empty."
     command = f"{format_command(f'chaos {settings.format_options()}')}, without --fresh"
     if copy := old.old_file:
-        steps = f"run {format_command('down')}, copy it back, and run {command}"
-        print_note(f"{start} Its old content is in {project_files.relative_to_cwd(copy)}. To test with that content, {steps}.")
+        place = f"Its old content is in {project_files.relative_to_cwd(copy)}."
+        advice = advise_on_putting_back(run.project, copy)
+        print_note(f"{start} {place} To test with that content, put it back, and run {command}.\n{advice}")
     else:
         print_note(f"{start} Its old content is back in place. To test with that content, run {command}.")
 

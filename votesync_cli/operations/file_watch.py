@@ -19,7 +19,7 @@ from votesync_cli.cluster.engines.idle_clients import advise_on_sending
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.runs import recorder, store
-from votesync_cli.evidence.runs.file_copies import keep_file, keep_for_good, release_large_copy
+from votesync_cli.evidence.runs.file_copies import delay_writers, keep_file, keep_for_good, release_large_copy
 from votesync_cli.evidence.runs.starts import HASHED_BYTES, Start
 from votesync_cli.progress import print_note, print_warning
 
@@ -72,7 +72,9 @@ class FileWatch:
         project = self._project
         self._beginning = None
         self._copy = None
-        with store.warn_on_failure(f"no copy of {project.output.name} is kept"):
+        # Nodes that run may be within a rewrite of a declared file.
+        between_writes = delay_writers(project.output) if project.declared_file and self._running else contextlib.nullcontext()
+        with store.warn_on_failure(f"no copy of {project.output.name} is kept"), between_writes:
             size = file_size(project.output) if project.output.is_file() else 0
             start = replace(Start.at(project.output, size), replaced=tuple(replaced))
             self._starts.append(self._add_services(start, names, {*created, *replaced}))

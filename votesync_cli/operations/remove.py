@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from votesync_cli.advice import format_command_line
@@ -21,11 +21,14 @@ from votesync_cli.cluster.project.state import Intent
 from votesync_cli.errors import CheckFailed
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.runs.activity import observe_activity
-from votesync_cli.evidence.runs.file_copies import release_spare_copy
+from votesync_cli.evidence.runs.file_copies import keep_during_stop, release_spare_copy
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.hard_links import separate_runs
 from votesync_cli.operations.survey import can_read_journals, diagnose_project
 from votesync_cli.progress import print_progress, report_activity
+
+# Returns the context in which a project's running services are stopped, which protects its file.
+StopGuard = Callable[[Engine, ComposeProject], contextlib.AbstractContextManager[None]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,8 +46,17 @@ class RemovalResult:
     has_left_remote_data: bool = False  # in volumes that no service will use again
 
 
+def _keep_file(_: Engine, project: ComposeProject) -> contextlib.AbstractContextManager[None]:
+    return keep_during_stop(project)
+
+
 def remove_project(
-    global_options: GlobalOptions, project: ComposeProject, *, record: bool, volumes: bool = False
+    global_options: GlobalOptions,
+    project: ComposeProject,
+    *,
+    record: bool,
+    volumes: bool = False,
+    guard: StopGuard = _keep_file,
 ) -> RemovalResult:
     """Take the project's lock, connect to its engine, and remove its cluster.
 
@@ -57,10 +69,12 @@ def remove_project(
     with lock, open_engine(global_options, project) as engine:
         if project.nodes and not volumes:
             restore_records(engine, project, takes_over=True)  # so that `up` can continue, even with new keys
-        return remove_cluster(engine, project, record=record, volumes=volumes)
+        return remove_cluster(engine, project, record=record, volumes=volumes, guard=guard)
 
 
-def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = True, volumes: bool = False) -> RemovalResult:
+def remove_cluster(
+    engine: Engine, project: ComposeProject, *, record: bool = True, volumes: bool = False, guard: StopGuard = _keep_file
+) -> RemovalResult:
     """Remove all services; with `volumes` also their journals. The caller holds the project's lock.
 
     Raises: VotesyncError.
@@ -76,7 +90,8 @@ def remove_cluster(engine: Engine, project: ComposeProject, *, record: bool = Tr
     has_nodes = any(service.role == "node" for service in services)
     report_services(services, "waiting", "pending")
     if any(service.live_state in ACTIVE_STATES for service in services) or (services and project.needed_services):
-        stop_cluster(engine, project, services)
+        with guard(engine, project):
+            stop_cluster(engine, project, services)
     run = None
     if record and has_nodes:
         report_activity("Recording the run")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
@@ -18,6 +19,7 @@ from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.typed_names import join_display_names, parse_display_name
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError, nearest
 from votesync_cli.evidence.runs import recorder
+from votesync_cli.evidence.runs.file_copies import keep_during_stop
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.file_watch import FileWatch, describe_continued_file
 from votesync_cli.operations.restart import prepare_start
@@ -34,7 +36,7 @@ _CLIENTS = "clients"
 class Action(NamedTuple):
     """What a command does to a service. In the `refused` states that is an error; in the `done` states it is unnecessary.
 
-    With `starts`, the action has failed if the service exits at once.
+    With `starts`, the action has failed if the service exits at once. With `stops`, it may end a node within a rewrite.
     """
 
     past_tense: str
@@ -42,6 +44,7 @@ class Action(NamedTuple):
     refused: Sequence[str] = ()
     done: Sequence[str] = ()
     starts: bool = False
+    stops: bool = False
 
     def choose_state(self, service: ServiceState) -> State:
         """Return the state that decides what happens to a service: if possible, that of a replica which needs the action."""
@@ -70,8 +73,8 @@ def _restart(engine: Engine, project: ComposeProject, name: str) -> None:
 
 
 ACTIONS = {
-    "kill": Action("Killed", lambda engine, *service: engine.kill(*service), refused=_DOWN),
-    "stop": Action("Stopped", _stop),
+    "kill": Action("Killed", lambda engine, *service: engine.kill(*service), refused=_DOWN, stops=True),
+    "stop": Action("Stopped", _stop, stops=True),
     "start": Action("Started", lambda engine, *service: engine.start(*service), refused=_PAUSED, done=_RUNNING, starts=True),
     "restart": Action("Restarted", _restart, refused=_PAUSED, starts=True),
     "pause": Action("Paused", lambda engine, *service: engine.pause(*service), refused=_DOWN, done=_PAUSED),
@@ -92,8 +95,11 @@ def apply_action(
         run = _ActionRun(engine, project, command, [_select_services(engine, project, text) for text in typed])
         if ACTIONS[command].starts:
             run.start_services(check=check)
-        elif run.apply_to_all():
-            recorder.ensure_open_run(project, engine.name)
+        else:
+            with keep_during_stop(project) if ACTIONS[command].stops else contextlib.nullcontext():
+                has_changed = bool(run.apply_to_all())
+            if has_changed:
+                recorder.ensure_open_run(project, engine.name)
     if not (run.errors or any(run.outcomes.values()) or may_skip_all):
         raise CommandFailed(f"There is nothing to {command}.", f"See {format_command('ps')}.")
     return _report_outcomes(project, command, filter(None, run.outcomes.values()), list(run.errors.values()), typed)

@@ -164,6 +164,7 @@ def show_steps(options: GlobalOptions, *, is_brief: bool = False, has_rows: bool
         yield
         return
     console = create_console(sys.stderr, color=options.color)
+    console.soft_wrap = True  # messages come wrapped already, and a line break would damage a command in them
     table = StepTable(console)
     live = Live(table, console=console, refresh_per_second=10, transient=True, redirect_stdout=False)
 

@@ -3,14 +3,16 @@
 import contextlib
 import json
 import os
+import re
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
 
 from tests.e2e.docker.docker_cluster import docker, wipe
-from tests.support.cli import votesync
+from tests.support.cli import ROOT, votesync
 from tests.support.waiting import until
+from votesync_cli.chaos import slow_stop
 from votesync_cli.chaos.accesses import Arrived
 from votesync_cli.chaos.tracer import Tracer
 from votesync_cli.cluster.engines.context import open_project
@@ -179,6 +181,27 @@ def test_a_bank_is_tested_with_its_balance_and_stopped_afterwards(make_project):
     assert run_slow_test(directory, 0)["outcome"] == "no-mistake"
     assert (directory / "data/value").read_text("utf-8") == "200"
     assert not docker("ps", "--all", "--quiet", "--filter", f"name={directory.name}-[ab]-").strip()
+
+
+@pytest.mark.parametrize(
+    ("style", "grace_period"),
+    [
+        pytest.param("lock", "1s", id="correct nodes"),
+        pytest.param("no lock", "1s", id="after a finding", marks=pytest.mark.long),
+        pytest.param("lock", "3600s", id="the grace period is longer than a call can be held", marks=pytest.mark.long),
+    ],
+)
+def test_nodes_that_rewrite_the_file_are_stopped_between_two_turns(make_project, monkeypatch, style, grace_period):
+    monkeypatch.setattr(slow_stop, "LONGEST_HOLD_S", 5.0)
+    program = (ROOT / "tests/support/rewriting_node.py").read_text("utf-8")
+    directory = make_project(program, STYLE=style, FILE="value", PORTS="")
+    compose = json.loads((directory / "compose.yml").read_text("utf-8"))
+    for service in compose["services"].values():
+        service["stop_grace_period"] = grace_period
+    (directory / "compose.yml").write_text(json.dumps(compose), "utf-8")
+    said = votesync(directory, "chaos", "--kinds", "slow", "--for", "3s", code=None).stderr
+    assert re.fullmatch(r"opening 1000\ncount \d+\n", (directory / "data/value").read_text("utf-8"))
+    assert "could not see the end of a turn" not in said
 
 
 def test_a_node_that_sets_the_file_up_and_waits_by_crashing_passes_and_its_error_is_named(make_project):

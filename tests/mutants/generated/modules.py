@@ -37,6 +37,7 @@ MODULES = {
         "cluster/deploy/plan",
         "cluster/engines/docker/images/removal",
         "cluster/project/emptying",
+        "cluster/project/file_set",
         "cluster/project/journals",
         "cluster/project/moves",
         "cluster/project/other_mounts",

@@ -8,7 +8,7 @@ Read `spec` first, the settings from which a compose file is rendered, and then 
     names of nodes           `node_names`, `typed_names`
     what is on disk          `state` decides; `journals`, `journal_place`, `own_records`, `kept_files`, `recovery`
     writing its files        `project_files`, `certificates`, `node_source`
-    moving or deleting data  `removal` does it; `ownership`, `other_mounts`, `moves`, `emptying`, `uploads`
+    moving or deleting data  `removal` does it; `ownership`, `other_mounts`, `moves`, `emptying`, `file_set`, `uploads`
     paths and file systems   `path_text`, `same_entry`, `needed_calls`
     released versions        `old_images`, `old_versions`
 """

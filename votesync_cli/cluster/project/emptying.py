@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import contextlib
 import os
-import shutil
 from collections.abc import Mapping
 from pathlib import Path
 
 from node_runtime.file_system import file_size
 from votesync_cli import system
-from votesync_cli.cluster.project.project_files import complete_file, file_starts_with, relative_to_cwd, replace_atomically
+from votesync_cli.cluster.project.file_set import copy_files
+from votesync_cli.cluster.project.project_files import complete_file, file_starts_with, relative_to_cwd
 from votesync_cli.errors import CommandFailed
 
 
@@ -29,9 +29,7 @@ def copy_and_empty(copies: Mapping[Path, Path]) -> None:
             if system.is_open_for_writing(file):
                 raise _refuse_written_file(file)
             undo.callback(copy.unlink, missing_ok=True)
-            with replace_atomically(copy) as draft:
-                draft.touch(0o600)
-                shutil.copyfile(file, draft)
+        copy_files(copies)
         streams = []
         for file, copy in copies.items():
             # The times of a file are too coarse to show every write, and need not show one through `mmap`.

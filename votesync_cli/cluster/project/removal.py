@@ -22,8 +22,8 @@ from votesync_cli import system
 from votesync_cli.advice import quote_word
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.compose.hand_written import list_common_data_dirs
-from votesync_cli.cluster.project.declared_file import COMPANION_SUFFIXES
 from votesync_cli.cluster.project.emptying import copy_and_empty, refill_file
+from votesync_cli.cluster.project.file_set import list_with_companions
 from votesync_cli.cluster.project.moves import can_move, is_kept_name, is_on_same_mount, list_entries, move_path
 from votesync_cli.cluster.project.other_mounts import list_other_mounts
 from votesync_cli.cluster.project.project_files import (
@@ -75,8 +75,7 @@ def choose_target(project: ComposeProject, source: Path, usual: Path, folder: st
 
 def _list_declared_files(project: ComposeProject) -> list[Path]:
     """Return the declared file, and the companions that it has if it is a database. They need not exist."""
-    file = project.declared_file
-    return [file, *(file.with_name(file.name + suffix) for suffix in COMPANION_SUFFIXES)] if file else []
+    return list_with_companions(project.declared_file) if project.declared_file else []
 
 
 def _is_emptied_in_place(project: ComposeProject, path: Path) -> bool:

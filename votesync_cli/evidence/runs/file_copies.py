@@ -1,76 +1,102 @@
-"""Keeps a copy of the file while a program of the user's starts, since that may empty it.
+"""Keeps a copy of the file while programs of the user's are started, stopped or tested, since they may empty it.
 
-A project has one spare copy. It is removed once it is no longer needed and the file still has all of it. Otherwise it gets a
-name with the time, and stays until the user removes it. No copy is made of bytes that are stored for good already.
+A project has one spare copy, from its latest start. It is removed once it is no longer needed and the file still has all of it.
+Otherwise it gets a name with the time, and stays until the user removes it. No spare copy is made of bytes that are stored
+already. Each copy includes the file's companions; see `file_set`.
 """
 
 from __future__ import annotations
 
+import contextlib
 import itertools
-import os
 import shutil
+from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
-from node_runtime import platform
-from node_runtime.file_system import file_size, ignore_refusal
+from node_runtime.file_system import file_size
+from votesync_cli import system
+from votesync_cli.cluster.engines.polling import wait_until
+from votesync_cli.cluster.project.file_set import (
+    advise_on_putting_back,
+    copy_files,
+    has_same_companions,
+    has_same_content,
+    list_with_companions,
+    measure_files,
+    pair_files,
+)
 from votesync_cli.cluster.project.journals import timestamp
 from votesync_cli.cluster.project.project_files import (
     file_starts_with,
     make_directory,
     relative_to_cwd,
     remove_unlocked_drafts,
-    replace_atomically,
+    translate_os_errors,
 )
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.gather import CopyBudget
-from votesync_cli.progress import print_note
+from votesync_cli.progress import print_note, print_warning
 
 _MAX_SPARE_SHARE = 0.01  # of the free disk space, after the command that has made the copy
+_CLOSE_WAIT_S = 0.5  # for the nodes to close the file; some never do
+_CONTENT_WAIT_S = 3.0  # the same while the file is empty, as it is within a rewrite
+_LAST_START = "votesync last started a service"
+
+# --- the spare copy ---
 
 
 def keep_file(project: ComposeProject) -> Path:
     """Return a copy of the project's file as it is now. Raises: EnvironmentFault, OSError."""
     spare = project.paths.locate_spare_copy(project.name)
-    existing = _find_lasting_copy(project) or (spare if _is_same(spare, project.output) else None)
+    recorded = [run.path / OUTPUT_FILE for run in reversed(store.project_runs(project)) if run.state == "kept"]
+    existing = _find_same_copy(project, [*recorded, *_list_lasting_copies(project), spare])
     if existing != spare:
         release_spare_copy(project)
     if existing is not None:
         return existing
+    if spare.exists():  # it could not be released, and may be all that is left of an older file
+        raise EnvironmentFault(f"{relative_to_cwd(spare)} is in the way.", "Move it elsewhere.")
     make_directory(spare.parent)
     _require_room(project)
-    with replace_atomically(spare) as draft:
-        draft.touch(0o600)
-        with project.output.open("rb") as source, draft.open("wb") as target:
-            platform.try_lock(target.fileno())  # tells other commands that this draft is still being written
-            shutil.copyfileobj(source, target)
-        with ignore_refusal():
-            draft.chmod(_choose_mode(project.output.stat(), draft.stat()))
+    _copy_file(project, spare)
     return spare
 
 
-def _find_lasting_copy(project: ComposeProject) -> Path | None:
-    """Return a copy of the project's file as it is now, from a recorded run or from an earlier start. Raises: OSError."""
-    recorded = [run.path / OUTPUT_FILE for run in reversed(store.project_runs(project)) if run.state == "kept"]
-    copies = (*recorded, *project.paths.kept.glob("output-*.txt"))
-    return next((copy for copy in copies if _is_same(copy, project.output)), None)
+def _list_lasting_copies(project: ComposeProject) -> list[Path]:
+    return sorted(project.paths.kept.glob("output-*.txt"))
+
+
+def _find_same_copy(project: ComposeProject, copies: list[Path]) -> Path | None:
+    """Return the first of these copies that has what the project's file has now. Raises: OSError."""
+    file = project.output
+    same = (copy for copy in copies if copy.is_file() and has_same_content(file, copy) and has_same_companions(file, copy))
+    return next(same, None)
 
 
 def _require_room(project: ComposeProject) -> None:
     """Raise EnvironmentFault unless all copies together, with a new one, fit into the size limit of a run."""
-    size = file_size(project.output)
+    size = measure_files(project.output)
     room = max(0, CopyBudget.default(project.paths.kept).bytes - store.disk_size(project.paths.kept))
     if size > room:
         problem = f"It has {size:,} bytes, and {relative_to_cwd(project.paths.kept)} may take only {room:,} more."
         raise EnvironmentFault(problem, "Free some disk space.")
 
 
-def _choose_mode(original: os.stat_result, copy: os.stat_result) -> int:
-    """Return the permissions of the original. If the copy has another group, that group gets only what everybody has."""
-    mode = original.st_mode & 0o777
-    return mode if copy.st_gid == original.st_gid else mode & 0o707 | (mode & 0o007) << 3
+def _copy_file(project: ComposeProject, copy: Path, *, reserve: int = 0) -> None:
+    """Copy the file and its companions. Raises: EnvironmentFault, OSError."""
+    for leftover in list_with_companions(copy)[1:]:  # of a command that was killed
+        leftover.unlink(missing_ok=True)
+    pairs = pair_files(project.output, copy)
+    copy_files({file: pairs[file] for file in pairs if file.is_file()}, reserve=reserve)
+
+
+def _remove_copy(copy: Path) -> None:
+    for path in list_with_companions(copy):
+        path.unlink(missing_ok=True)
 
 
 def release_large_copy(project: ComposeProject) -> None:
@@ -78,7 +104,7 @@ def release_large_copy(project: ComposeProject) -> None:
 
     If the file still has all of the copy, the copy is deleted, so a program that empties the file later loses that content.
     """
-    size = file_size(project.paths.locate_spare_copy(project.name))
+    size = measure_files(project.paths.locate_spare_copy(project.name))
     with suppress_and_log(OSError):  # the file system does not tell its size
         if size and (disk := shutil.disk_usage(project.state_dir)).total and size > disk.free * _MAX_SPARE_SHARE:
             print_note(f"The disk has little room, so the spare copy of {project.output.name} is not kept after this command.")
@@ -93,30 +119,116 @@ def release_spare_copy(project: ComposeProject) -> None:
         if not project.nodes or not spare.is_file():
             return
         if has_all_of(project.output, spare):
-            spare.unlink()
+            _remove_copy(spare)
         else:
-            print_note(describe_old_file(project.output, keep_for_good(project, spare)))
+            report_old_file(project, keep_for_good(project, spare), _LAST_START)
 
 
 def keep_for_good(project: ComposeProject, copy: Path) -> Path:
     """Return where a copy from `keep_file` is from now on, so that no later one replaces it. Raises: OSError."""
     if copy != project.paths.locate_spare_copy(project.name):
         return copy
+    lasting = _choose_lasting_name(project)
+    for old, new in reversed(pair_files(copy, lasting).items()):
+        if old.exists():
+            old.rename(new)
+    return lasting
+
+
+def _choose_lasting_name(project: ComposeProject) -> Path:
     name = f"output-{timestamp()}"
-    paths = (copy.with_name(f"{name}-{number}.txt" if number > 1 else f"{name}.txt") for number in itertools.count(1))
-    return copy.rename(next(path for path in paths if not path.exists()))
+    paths = (project.paths.kept / (f"{name}-{number}.txt" if number > 1 else f"{name}.txt") for number in itertools.count(1))
+    return next(path for path in paths if not any(map(Path.exists, list_with_companions(path))))
 
 
-def describe_old_file(file: Path, copy: Path) -> str:
-    """Return the sentences for a file that has lost some of its `copy` at an unknown time."""
-    loss = f"{file.name} no longer has all that it had before votesync last started a service"
-    return f"{loss}. The old file is in {relative_to_cwd(copy)}."
+# --- copies for a test or a stop ---
+
+
+def keep_before_test(project: ComposeProject) -> Path | None:
+    """Return a copy of a stopped project's file that no command removes, or None if the file has no content.
+
+    Raises: EnvironmentFault.
+    """
+    if not (project.output.is_file() and measure_files(project.output)):
+        return None
+    with translate_os_errors(project.output):
+        return _find_same_copy(project, _list_lasting_copies(project)) or _make_lasting_copy(project)
+
+
+def _make_lasting_copy(project: ComposeProject) -> Path:
+    """Copy the file if that leaves the nodes room to write it once more. Raises: EnvironmentFault, OSError."""
+    copy = _choose_lasting_name(project)
+    _copy_file(project, copy, reserve=measure_files(project.output))
+    return copy
+
+
+@contextlib.contextmanager
+def keep_during_test(project: ComposeProject) -> Iterator[None]:
+    """Keep a copy of a running project's file, and remove it after the block if the file still has all of it.
+
+    Raises: EnvironmentFault.
+    """
+    with translate_os_errors(project.output), delay_writers(project.output):
+        copy = _make_lasting_copy(project) if file_size(project.output) else None
+    try:
+        yield
+    finally:
+        if copy:
+            with store.warn_on_failure(f"{relative_to_cwd(copy)} stays"):
+                if has_all_of(project.output, copy):
+                    _remove_copy(copy)
+                else:
+                    report_old_file(project, copy, "the test")
+
+
+@contextlib.contextmanager
+def keep_during_stop(project: ComposeProject) -> Iterator[None]:
+    """Keep a copy of a declared file while the block stops nodes. It stays if the file is shorter afterwards.
+
+    A node that is stopped within a rewrite leaves the file so. A stop goes on if no copy can be made, as on a full disk.
+    """
+    file = project.output
+    copy = None
+    if project.declared_file:
+        with store.warn_on_failure(f"no copy of {file.name} is kept"), delay_writers(file):
+            copy = _make_lasting_copy(project) if file_size(file) else None
+    yield  # if this fails, the engine may still go on with the stop, so the copy stays
+    if copy:
+        with store.warn_on_failure(f"{relative_to_cwd(copy)} stays"), delay_writers(file):
+            if file_size(file) >= file_size(copy):
+                _remove_copy(copy)
+            else:
+                print_warning(f"{file.name} is shorter now. A node may have been stopped while it was rewriting the file.")
+                report_old_file(project, copy, "the stop")
+
+
+@contextlib.contextmanager
+def delay_writers(file: Path) -> Iterator[None]:
+    """Wait briefly until nobody has a file open for writing, and let the next writer wait for the end of the block.
+
+    That works where `system.is_open_for_writing` does.
+    """
+    with contextlib.ExitStack() as stack:
+        with suppress_and_log(OSError):  # the file is missing or private, which the block finds out itself
+            handle = stack.enter_context(file.open("rb")).fileno()
+            # It tries without a pause, because the next node may open the file microseconds after one has closed it.
+            wait_until(partial(system.try_to_delay_writers, handle), _CLOSE_WAIT_S if file_size(file) else _CONTENT_WAIT_S, 0)
+        yield
+
+
+# --- what the file has lost ---
+
+
+def report_old_file(project: ComposeProject, copy: Path, moment: str) -> None:
+    """Say that the file has lost some of the `copy` from before a `moment`, and how to put that back."""
+    print_note(f"{describe_old_file(project.output, copy, moment)}\n{advise_on_putting_back(project, copy)}")
+
+
+def describe_old_file(file: Path, copy: Path, moment: str = _LAST_START) -> str:
+    """Return the sentences for a file that has lost some of the `copy` from before a `moment`."""
+    return f"{file.name} no longer has all that it had before {moment}. The old file is in {relative_to_cwd(copy)}."
 
 
 def has_all_of(file: Path, copy: Path) -> bool:
-    """Return whether the file still exists, and begins with the content of its copy. Raises: OSError."""
-    return file.is_file() and file_starts_with(file, copy)
-
-
-def _is_same(copy: Path, file: Path) -> bool:
-    return copy.is_file() and copy.stat().st_size == file.stat().st_size and file_starts_with(file, copy)
+    """Return whether the file still begins with the content of its copy, and its companions are unchanged. Raises: OSError."""
+    return file.is_file() and file_starts_with(file, copy) and has_same_companions(file, copy)

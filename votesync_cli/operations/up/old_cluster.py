@@ -7,6 +7,7 @@ from pathlib import Path
 from votesync_cli.cluster.engines.any_engine import discard_remote_data
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project import removal
+from votesync_cli.cluster.project.file_set import advise_on_putting_back
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.progress import print_progress
 
@@ -47,6 +48,11 @@ class OldCluster:
         is_complete = removal.list_moved(self._moves) == self._moves  # otherwise `start_fresh` has undone what it could
         if self._project and is_complete and not self._is_on_hosts:
             removal.undo_fresh_start(self._project, self._moves)
+
+    def advise_on_old_file(self) -> str:
+        """Return how to put the old content of a declared file back, or "" if none is aside."""
+        copy = self.old_file
+        return advise_on_putting_back(self._project, copy) if copy and self._project and self._project.declared_file else ""
 
     def describe_remains(self) -> list[str]:
         """Return a line for each part of the old cluster that a failed start has not brought back."""

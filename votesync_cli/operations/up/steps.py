@@ -90,7 +90,7 @@ def start_cluster(
         except UsageError:
             record_update(draft.project, has_failed=True)
             raise
-        with explain_kept_settings(draft), _describe_remains_after_failure(old):
+        with explain_kept_settings(draft), _describe_remains(old):
             if fresh:
                 run = start_over(engine, draft, previous_project(global_options, draft.project), up_options, old)
             else:
@@ -121,14 +121,17 @@ def _prepare_to_continue(backend: Backend, draft: ComposeDraft, options: UpOptio
 
 
 @contextlib.contextmanager
-def _describe_remains_after_failure(old: OldCluster) -> Iterator[None]:
-    """If the block fails in any way, say what its rollback has not brought back of the old cluster."""
+def _describe_remains(old: OldCluster) -> Iterator[None]:
+    """Say how to put the old file back. If the block fails in any way, first say what its rollback has not brought back."""
     try:
         yield
     except BaseException:
         for line in old.describe_remains():
             print_progress(line)
         raise
+    finally:
+        if advice := old.advise_on_old_file():
+            print_progress(advice)
 
 
 def _report_result(backend: Backend, nodes: Sequence[NodeStatus] | None, watch: FileWatch, *, is_first: bool) -> StartResult:

@@ -4,6 +4,7 @@ import contextlib
 import json
 import re
 import shutil
+import signal
 import subprocess
 import sys
 from types import SimpleNamespace
@@ -12,10 +13,10 @@ import pytest
 
 from tests.support.cli import ROOT, votesync
 from tests.support.waiting import LIMIT, until
-from votesync_cli.chaos import slow_plan
+from votesync_cli.chaos import slow_plan, turn_gate
 from votesync_cli.chaos.lease import Lease
 from votesync_cli.cluster.engines.local.engine import LocalEngine
-from votesync_cli.errors import CommandFailed
+from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.verify.answers import Question
 from votesync_cli.verify.conclusion import read_conclusion
 
@@ -84,7 +85,7 @@ def test_a_file_system_that_refuses_leases_gets_the_advice_to_move_the_project(t
 
 def write_project(directory, style):
     shutil.copy(ROOT / "tests/support/lone_writer.py", directory / "node.py")
-    node = {"build": ".", "command": ["python3", "node.py"], "volumes": ["./shared_data:/shared"]}
+    node = {"build": ".", "command": ["python3", "node.py"], "volumes": ["./shared_data:/shared"], "stop_grace_period": "1s"}
     services = {name: node | {"environment": VARIABLES | {"ID": index, "STYLE": style}} for index, name in enumerate("ab")}
     (directory / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")
 
@@ -104,6 +105,13 @@ def short_delays(monkeypatch):
     for name in "_LONG_S", "_SHORT_WRITE_S", "_NODE_PAUSE_S":
         monkeypatch.setattr(slow_plan, name, 0.1)
     monkeypatch.setattr(slow_plan, "_SHORT_PAUSE_S", 0.05)
+
+
+@pytest.fixture
+def short_wait_for_turns(monkeypatch):
+    """For nodes that take no turns."""
+    for name in "STALL_SECONDS", "IDLE_SECONDS":
+        monkeypatch.setattr(turn_gate, name, 0.1)
 
 
 def test_two_nodes_that_open_the_file_at_once_are_only_a_possible_mistake(tmp_path):
@@ -166,7 +174,9 @@ def test_a_project_that_is_down_is_not_blamed_for_the_wrong_order_of_an_earlier_
     assert "run `votesync chaos --kinds slow --seed 1 --fresh --engine local`" in said
 
 
-def test_a_file_that_is_empty_after_the_stop_is_named_with_the_copy_of_its_content(tmp_path):
+@pytest.mark.usefixtures("short_wait_for_turns")
+def test_a_file_that_is_empty_after_the_stop_is_named_with_the_copy_of_its_content(tmp_path, monkeypatch):
+    monkeypatch.setattr(turn_gate, "_LONGEST_WAIT_S", 0.1)
     write_project(tmp_path, "lock")
     node = (tmp_path / "node.py").read_text("utf-8")
     (tmp_path / "node.py").write_text(node.replace("write_message(count)", "OUTPUT.write_bytes(b'')"), "utf-8")
@@ -175,7 +185,7 @@ def test_a_file_that_is_empty_after_the_stop_is_named_with_the_copy_of_its_conte
         (tmp_path / "shared_data/output.txt").write_text("100\n", "utf-8")
         options = ["--for", "0.1s", "--drain", "0.1s", "--engine", "local"]
         said = votesync(tmp_path, "chaos", "--kinds", "slow", *options, code=3).stderr
-        assert "output.txt is empty now." in said
+        assert "its stop may leave output.txt in the middle of one" in said
         copy = re.search(r"The old file is in (\S+\.txt)", said)[1]
         assert (tmp_path / copy).read_text("utf-8") == "100\n"
     assert len(list((tmp_path / ".votesync/kept").iterdir())) == 1
@@ -192,14 +202,13 @@ time.sleep(9999)
 """
 
 
-def run_damaging_nodes(directory, at_start="None", at_stop="None", *, has_client=True):
-    """Test two nodes, usually with a client, on a file with old lines. Return the output, and the copy that it names first."""
+def run_damaging_nodes(directory, at_start="None", at_stop="None"):
+    """Test two nodes, with a client, on a file with old lines. Return the output, and the copy that it names first."""
     write_project(directory, "lock")
     (directory / "node.py").write_text(DAMAGING_NODE.format(at_start=at_start, at_stop=at_stop), "utf-8")
     (directory / "client.py").write_text("import time; time.sleep(9999)", "utf-8")
     compose = json.loads((directory / "compose.yml").read_text("utf-8"))
-    if has_client:
-        compose["services"]["client"] = {"build": ".", "command": ["python3", "client.py"], "x-votesync": {"role": "client"}}
+    compose["services"]["client"] = {"build": ".", "command": ["python3", "client.py"], "x-votesync": {"role": "client"}}
     (directory / "compose.yml").write_text(json.dumps(compose), "utf-8")
     (directory / "shared_data").mkdir()
     (directory / "shared_data/output.txt").write_text(OLD_LINES, "utf-8")
@@ -214,40 +223,97 @@ def run_damaging_nodes(directory, at_start="None", at_stop="None", *, has_client
     [
         pytest.param({"at_start": "file.write_text('')"}, id="emptied at the start"),
         pytest.param({"at_start": "os.truncate(file, 9000)"}, id="cut before the client starts"),
-        pytest.param({"at_stop": "file.write_text('')"}, id="emptied at the stop"),
-        pytest.param({"at_stop": "file.write_text('new')"}, id="rewritten at the stop"),
         pytest.param({"at_stop": "file.unlink(missing_ok=True)"}, id="removed at the stop"),
     ],
 )
+@pytest.mark.usefixtures("short_wait_for_turns")
 def test_the_content_from_before_the_test_is_kept_and_its_loss_is_reported(tmp_path, damage):
     said, copy = run_damaging_nodes(tmp_path, **damage)
     assert (tmp_path / copy).read_text("utf-8") == OLD_LINES
     assert f"output.txt no longer has all that it had before the test. The old file is in {copy}." in said
 
 
-def test_a_file_that_keeps_its_content_gets_no_report_of_a_loss(tmp_path):
-    said, _ = run_damaging_nodes(tmp_path)
+@pytest.mark.usefixtures("short_wait_for_turns")
+@pytest.mark.parametrize("at_stop", ["None", "file.write_text('')"], ids=["no write", "a rewrite would begin during the stop"])
+def test_a_file_that_keeps_its_content_gets_no_report_of_a_loss(tmp_path, at_stop):
+    said, _ = run_damaging_nodes(tmp_path, at_stop=at_stop)
+    assert (tmp_path / "shared_data/output.txt").read_text("utf-8") == OLD_LINES
     assert "Stopping the project" in said
     assert "The old file is in" not in said
 
 
-def test_a_file_that_is_cut_only_while_the_nodes_run_gets_no_report_of_a_loss(tmp_path):
-    """A node that rewrites the file may be in the middle of that when the test checks it."""
-    at_stop = "os.environ['ID'] == '0' and file.write_text(old)"
-    said, _ = run_damaging_nodes(tmp_path, f"old = {OLD_LINES!r}; os.truncate(file, 9000)", at_stop, has_client=False)
-    assert (tmp_path / "shared_data/output.txt").read_text("utf-8") == OLD_LINES
-    assert "no longer has" not in said
-
-
+@pytest.mark.usefixtures("short_wait_for_turns")
 def test_the_content_from_before_the_test_is_kept_if_the_start_fails(tmp_path):
     _, copy = run_damaging_nodes(tmp_path, at_start="os.truncate(file, 9000); exit(1)")
     assert (tmp_path / copy).read_text("utf-8") == OLD_LINES
 
 
+@pytest.mark.usefixtures("short_wait_for_turns")
 def test_the_content_from_before_the_test_is_kept_on_a_disk_with_little_room(tmp_path, monkeypatch):
-    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=10**9, free=20 * len(OLD_LINES)))
-    _, copy = run_damaging_nodes(tmp_path, at_stop="file.write_text('')")
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=10**9, free=2 * len(OLD_LINES)))
+    _, copy = run_damaging_nodes(tmp_path, at_start="file.write_text('')")
     assert (tmp_path / copy).read_text("utf-8") == OLD_LINES
+
+
+LEDGER = "opening 1000\ncount 0\n"
+SLOW_TEST = ["chaos", "--kinds", "slow", "--engine", "local"]
+
+
+def write_ledger_project(directory, style):
+    """Write a project whose nodes are within a rewrite nearly all the time. Return its file."""
+    write_project(directory, style)
+    shutil.copy(ROOT / "tests/support/rewriting_node.py", directory / "node.py")
+    compose = json.loads((directory / "compose.yml").read_text("utf-8"))
+    for service in compose["services"].values():
+        service["environment"] |= {"FILE": "output.txt", "PORTS": "PORT CLUSTER_PORT"}
+    (directory / "compose.yml").write_text(json.dumps(compose), "utf-8")
+    (directory / "shared_data").mkdir()
+    (directory / "shared_data/output.txt").write_text(LEDGER, "utf-8")
+    return directory / "shared_data/output.txt"
+
+
+def test_without_room_for_a_copy_no_node_is_started(tmp_path, monkeypatch):
+    write_ledger_project(tmp_path, "lock")
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=10**9, free=41))
+    said = votesync(tmp_path, *SLOW_TEST, code=EnvironmentFault.exit_code).stderr
+    assert "no room for a copy of shared_data/output.txt: that needs 42 free bytes in .votesync/kept" in said
+    assert not (tmp_path / ".votesync/local").exists()
+
+
+def test_a_file_that_is_incomplete_only_within_each_turn_is_whole_afterwards_and_gets_no_report_of_a_loss(tmp_path):
+    ledger = write_ledger_project(tmp_path, "same")
+    done = votesync(tmp_path, *SLOW_TEST, "--for", "1s", "--drain", "0.1s", code=None)
+    assert ledger.read_text("utf-8") == LEDGER
+    assert "no longer has" not in done.stdout + done.stderr
+
+
+@pytest.mark.long
+def test_the_file_is_whole_after_a_finding(tmp_path):
+    ledger = write_ledger_project(tmp_path, "no lock")
+    assert "opened the file for writing too" in votesync(tmp_path, *SLOW_TEST, "--for", "600s", code=None).stdout
+    assert re.fullmatch(r"opening 1000\ncount \d+\n", ledger.read_text("utf-8"))
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM], ids=["Ctrl-C", "SIGTERM"])
+@pytest.mark.parametrize("has_started", [True, False], ids=["during the test", "during the start"])
+def test_the_file_is_whole_after_an_interruption_and_the_printed_commands_put_the_old_one_back(tmp_path, number, has_started):
+    ledger = write_ledger_project(tmp_path, "lock")
+    if not has_started:  # `up` waits for the ports
+        (tmp_path / "compose.yml").write_text((tmp_path / "compose.yml").read_text().replace("PORT CLUSTER_PORT", ""))
+    command = [sys.executable, "-m", "votesync_cli", *SLOW_TEST, "--for", "600s"]
+    with subprocess.Popen(command, cwd=tmp_path, stderr=subprocess.PIPE, text=True) as process:
+        until(ledger.with_name("has-written").exists, "a turn has ended")
+        until(lambda: not has_started or list(tmp_path.glob(".votesync/runs/*/run.json")), "the start has ended")
+        process.send_signal(number)
+        said = process.communicate(timeout=LIMIT)[1]
+    assert process.returncode == 130
+    assert re.fullmatch(r"opening 1000\ncount [1-9]\d*\n", ledger.read_text("utf-8"))
+    assert "running" not in votesync(tmp_path, "ps", "--engine", "local", code=None).stdout
+    (line,) = (line for line in said.splitlines() if " && " in line)
+    subprocess.run(
+        ["sh", "-c", f'votesync() {{ "$0" -m votesync_cli "$@"; }}; {line}', sys.executable], cwd=tmp_path, check=True
+    )
+    assert ledger.read_text("utf-8") == LEDGER
 
 
 FEW_WRITES = """

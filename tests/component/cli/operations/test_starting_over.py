@@ -229,7 +229,8 @@ def test_a_failure_after_the_first_write_says_where_the_old_lines_are(lab, tmp_p
     with pytest.raises((Interrupted, TimedOut, ValueError)) as caught:
         start_over(old=old, rollback=rollback, watcher=fail_with(error, lambda: append(lab.project.output, b"new\n")))
     assert (old.old_file.read_bytes(), lab.project.output.read_bytes()) == (OLD, b"new\n")
-    assert progress[-1] == f"Not moved back: the content of data/visits is in {old.old_file.relative_to(tmp_path)}."
+    assert progress[-2] == f"Not moved back: the content of data/visits is in {old.old_file.relative_to(tmp_path)}."
+    assert progress[-1].startswith("To put the old visits back, run:")
     assert "rolled back" not in str(caught.value)
 
 

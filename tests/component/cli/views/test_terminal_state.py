@@ -25,6 +25,16 @@ with show_steps(GlobalOptions()):
 SHOW, HIDE, UP = "\x1b[?25h", "\x1b[?25l", "\x1b[1A"
 
 
+def test_a_long_command_above_the_steps_stays_on_one_line():
+    line = "  votesync down" + 5 * " && cp -f -- 'old  file' file"
+    program = STEPS.replace("sys.stdin.readline()", f"print_progress({line!r})").replace(
+        "report_step\n", "print_progress, report_step\n"
+    )
+    with Terminal([sys.executable, "-c", program], ROOT) as terminal:
+        assert terminal.wait() == 0
+        assert line in terminal.read()
+
+
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
 def test_a_signal_that_ends_the_command_shows_the_cursor(number):
     with Terminal([sys.executable, "-c", STEPS], ROOT) as terminal:
