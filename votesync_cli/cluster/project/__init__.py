@@ -10,5 +10,5 @@ Read `spec` first, the settings from which a compose file is rendered, and then 
     writing its files        `project_files`, `certificates`, `node_source`
     moving or deleting data  `removal` does it; `ownership`, `other_mounts`, `moves`, `emptying`, `file_set`, `uploads`
     paths and file systems   `path_text`, `same_entry`, `needed_calls`
-    released versions        `old_images`, `old_versions`
+    earlier releases         `upgrade` converts their data; `old_images` recognizes the rest
 """
