@@ -12,7 +12,7 @@ from votesync_cli.escapes import escape_codes
 _JOINER = "\0"  # stands for a space at which no line may end
 _WORD = r"""(?:'[^']*'|"[^"]*"|\S)+"""
 # Without backticks, a command of another program follows a colon, a parenthesis or an indentation, and ends with its clause.
-_OTHER_COMMAND = rf"(?:(?<=[: ] )|(?<=\())(?:[A-Z_]+=\S+ )?(?:cd|docker|mv|sudo|ulimit)(?:(?<![,;)])(?<![\w)]\.) {_WORD})+"
+_OTHER_COMMAND = rf"(?:(?<=[: ] )|(?<=\())(?:[A-Z_]+=[^\s=]+ )?(?:cd|docker|mv|sudo|ulimit)(?:(?<![,;)])(?<![\w)]\.) {_WORD})+"
 _COMMAND_LINE = r"(?<=^  )votesync .* && .*"  # a line of several commands, whose quoted names may have anything in them
 _ANY_COMMAND = re.compile(rf"{_COMMAND_LINE}|`[^`]+`|{COMMAND_PATTERN.pattern}|{_OTHER_COMMAND}")
 
