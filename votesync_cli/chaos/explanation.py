@@ -10,15 +10,18 @@ from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.advice import format_command, format_command_line, format_fresh_chaos
 from votesync_cli.chaos.run import ChaosRun
 from votesync_cli.evidence.reading.missing_file import describe_other_files
-from votesync_cli.result import FileContent, PagePart, Quote
+from votesync_cli.result import PagePart, Quote
 from votesync_cli.sections.reader import find_overlaps
+from votesync_cli.verify.answers import Code
 from votesync_cli.verify.check import Evidence
-from votesync_cli.verify.conclusion import PASSES, Outcome
+from votesync_cli.verify.conclusion import Conclusion, Result
 from votesync_cli.verify.findings import printable_text
+from votesync_cli.verify.next_step import NextStep
 from votesync_cli.verify.run_facts import ChaosFacts, FileFacts
-from votesync_cli.verify.verdict import Report
+from votesync_cli.verify.verdict import Report, show_finding_lines
 from votesync_cli.verify.wording import capitalize
 
+_HANGS = (Code.HANG, Code.POSSIBLE_HANG, Code.DONE_OR_HANGS)
 _QUOTED_LINES = 5
 _RECENT_S = 4.0  # for which another pause may have held a node back after its own
 
@@ -26,16 +29,14 @@ _RECENT_S = 4.0  # for which another pause may have held a node back after its o
 def show_violation(run: ChaosRun, report: Report, evidence: Evidence, file: FileFacts, facts: ChaosFacts) -> Iterator[PagePart]:
     """Yield what has gone wrong, what led to it, and what two writers had printed. Raises: OSError."""
     # What follows from a crash or a hang would be a false lead, and so would the format beside another finding.
-    is_beside_finding = file.format_differences and not file.broken_rules and report.outcome not in PASSES
-    if not report.causes or run.unexpected_exits or report.outcome == Outcome.NOT_FINISHED or is_beside_finding:
-        yield from _show_sign(run, report, facts)
-    else:
+    reason = report.conclusion.reason
+    if report.causes and reason not in (Code.CRASH, *_HANGS) and (file.broken_rules or reason is Code.OTHER_FORMAT):
         yield from _show_broken_rule(run, report, evidence, file, facts)
+    else:
+        yield from _show_sign(run, report, facts)
     if report.is_empty and (other_files := describe_other_files(run.project)):
         yield other_files
-    if run.writers_lines:
-        yield "The last steps of the two nodes were:"
-        yield Quote(tuple(run.writers_lines))
+    yield from show_finding_lines(report.conclusion)
 
 
 def _show_broken_rule(
@@ -49,7 +50,7 @@ def _show_broken_rule(
     line = max((place.line for place in places if not place.source), default=0)
     yield f"{capitalize(cause.on_terminal or cause.what)}."
     yield _quote_round(run.growth.file, line) if cause.cause == "order" else Quote(cause.quote[:_QUOTED_LINES])
-    if facts.two_writers or report.outcome in PASSES:  # the answers name two writers
+    if facts.two_writers or report.conclusion.reason is Code.OTHER_FORMAT:  # the answers name two writers
         return
     moment = run.growth.find_write_time(line) if line else None
     if cause.cause == "one-writer" and evidence.sections and (overlaps := find_overlaps(evidence.sections.sections)):
@@ -61,9 +62,9 @@ def _show_broken_rule(
 def _show_sign(run: ChaosRun, report: Report, facts: ChaosFacts) -> Iterator[str]:
     """Yield the first sign of a mistake that no rule proves, and the delay that may have led to it or to a hang."""
     notes = [note for note in report.findings if note.problem and not note.stalled_seconds]
-    if notes and report.outcome != Outcome.NO_MISTAKE:
+    if notes and report.conclusion.result is not Result.PASS:
         yield notes[0].sentence
-    if facts.delays_writes and not facts.two_writers and (notes or report.outcome == Outcome.NOT_FINISHED):
+    if facts.delays_writes and not facts.two_writers and (notes or report.conclusion.reason in _HANGS):
         yield from _name_delay(run, is_last=not notes)
 
 
@@ -102,26 +103,23 @@ def _quote_round(file: Path, line: int) -> Quote:
     return Quote(tuple(rows))
 
 
-def advise_next_step(run: ChaosRun, facts: ChaosFacts, outcome: Outcome, options: str, *, is_fresh: bool) -> Iterator[PagePart]:
-    """Yield what follows the outcome. Unless that is a pass, it ends with the command that has these `options`."""
-    if outcome is Outcome.NO_MISTAKE:
-        if facts.has_repeated_clients:
-            yield "The clients had finished, so chaos started them again."
-        yield f"That is no proof. Each run without --seed tries other {run.noun}s."
-        return
-    if outcome is not Outcome.MISTAKE and (facts.ending == "stalled" or facts.lagging_clients):
-        yield f"{format_command('tail --no-follow' if facts.stops_clients else 'verify')} shows where the nodes have stopped."
+def advise_next_step(run: ChaosRun, facts: ChaosFacts, conclusion: Conclusion, options: str, *, is_fresh: bool) -> str:
+    """Return what follows the result. Unless that is a pass, it ends with the command that has these `options`."""
+    if conclusion.result is Result.PASS:
+        return f"That is no proof. Each run without --seed tries other {run.noun}s."
+    sentences = []
+    if conclusion.reason in _HANGS:
+        command = format_command("tail --no-follow" if facts.stops_clients or facts.has_started_nodes else "verify")
+        sentences.append(f"{command} shows where the nodes have stopped.")
     if any(run.plan[each.number - 1].kind in ("kill", "stop") for each in run.injected):
-        yield "The assignment may not require surviving a node's death. To test only slow nodes, use --kinds slow."
-    elif outcome is Outcome.MISTAKE and run.only_pauses and not facts.two_writers:
-        yield "Any node may be slow at any time, and a correct program then only takes longer."
+        sentences.append("The assignment may not require surviving a node's death. To test only slow nodes, use --kinds slow.")
+    elif conclusion.reason is Code.BROKEN_RULE and run.only_pauses and not facts.two_writers:
+        sentences.append("Any node may be slow at any time, and a correct program then only takes longer.")
     if facts.has_awaited_download:
-        yield "With --fresh, the nodes start only after any download."
-    yield f"To repeat the same {run.noun}s:"
+        sentences.append("With --fresh, the nodes start only after any download.")
+    text = " ".join([*sentences, f"To repeat the same {run.noun}s:"])
     may_need_content = facts.delays_writes and run.project.declared_file and not run.growth.count_messages()
-    if is_fresh or not may_need_content:
-        yield FileContent(f"  {format_fresh_chaos(options)}")
-        return
-    if not facts.has_started_nodes:  # --fresh would empty a file that the nodes may need
-        yield FileContent(f"  {format_command_line('down')}")
-    yield FileContent(f"  {format_command_line(f'chaos {options}')}")
+    if is_fresh or not may_need_content:  # otherwise, --fresh would empty a file that the nodes may need
+        return NextStep(text, format_fresh_chaos(options))
+    stop = [] if facts.has_started_nodes else [format_command_line("down")]
+    return NextStep(text, *stop, format_command_line(f"chaos {options}"))

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from votesync_cli.result import PagePart, Table, plural
-from votesync_cli.verify.conclusion import Word, read_conclusion
+from votesync_cli.verify.conclusion import Conclusion
 
 MIN_MESSAGES = 10  # of each client, for a verdict
 
@@ -63,42 +63,33 @@ class Counts:
 
 @dataclass(frozen=True, slots=True)
 class ChaosResult:
-    """The verdict. `violations` make it fail, `inconclusive_reasons` inconclusive. `report` is the output of `verify`.
+    """What the test has done, and its `conclusion`. `details` explain that: the broken rules, or the five answers.
 
-    `summary` is what `verify` says in one sentence, including what it could not check. Without `has_vote_logs`, the counts of
-    leader changes, turns and restarts are not known. `advice` is a last line for a terminal.
+    Without `has_vote_logs`, the counts of leader changes, turns and restarts are not known.
     """
 
     seed: int
     seconds: float
     outcomes: tuple[FaultRecord, ...]
     counts: Counts
-    violations: tuple[str, ...]
-    inconclusive_reasons: tuple[str, ...]
-    report: tuple[PagePart, ...]
+    conclusion: Conclusion
+    details: tuple[PagePart, ...]
     timeline: Table | None
     record: Path
-    summary: str = ""
     has_vote_logs: bool = True
-    advice: str = ""
     written: int | None = None  # the new messages in the file, if no history says how many were acknowledged
     own_lines: int = 0  # of a file in the user's own format, whose messages cannot be counted
-    explanation: tuple[PagePart, ...] = ()  # for the user's nodes; a terminal shows nothing else
-    outcome_fields: Mapping[str, object] = field(default_factory=dict)  # the same for JSON
+    fields: Mapping[str, object] = field(default_factory=dict)  # further ones of the last row of `--json`
 
     @property
     def verdict(self) -> str:
         """PASS, FAIL or INCONCLUSIVE."""
-        if self.violations:
-            return "FAIL"
-        if self.inconclusive_reasons:
-            return "INCONCLUSIVE"
-        return "PASS"
+        return self.conclusion.result.value
 
     @property
     def exit_code(self) -> int:
         """0 for PASS, 1 for FAIL and 3 for INCONCLUSIVE."""
-        return {"PASS": 0, "FAIL": 1, "INCONCLUSIVE": 3}[self.verdict]
+        return self.conclusion.result.exit_code
 
     @property
     def injected(self) -> int:
@@ -107,7 +98,7 @@ class ChaosResult:
 
     @property
     def page(self) -> tuple[PagePart, ...]:
-        """The text output: that of `verify`, the timeline of a failure, the counts and the verdict."""
+        """The text output: the details, the timeline of a failure, the counts, and the result with its next step."""
         counts = self.counts
         logged = (
             f", {counts.leader_changes} leader changes, {counts.turns_taken_over} turns taken over, {counts.restarts} restarts"
@@ -118,38 +109,31 @@ class ChaosResult:
         timeline: tuple[PagePart, ...] = ()
         if self.timeline is not None:
             timeline = ("", "Timeline:", self.timeline)
-        conclusion = read_conclusion(self.outcome_fields)
-        reservation = conclusion.summary if conclusion and self.verdict == "PASS" and conclusion.word is not Word.PASS else ""
+        faults = f"Injected {self.injected} of {len(self.outcomes)} faults in {self.seconds:g} s"
         return (
-            *self.report,
+            *self.details,
             *timeline,
-            "",
-            f"Injected {self.injected} of {len(self.outcomes)} faults in {self.seconds:g} s, {counts.under_load} under load.",
+            *([""] if timeline or self.details[-1:] != ("",) else []),
+            f"{faults}, {counts.under_load} under load.",
             f"{load}{logged if self.has_vote_logs else ''}.",
-            *(f"FAIL: {what}" for what in self.violations),
-            *(f"INCONCLUSIVE: {what}" for what in self.inconclusive_reasons),
-            *filter(None, [reservation]),
-            f"{self.verdict}: seed {self.seed}, recorded in {self.record}.",
-            *filter(None, [self.advice]),
+            f"Seed {self.seed}, recorded in {self.record}.",
+            *self.conclusion.page,
         )
 
     def to_json(self) -> Iterator[dict[str, Any]]:
-        """Yield one object for each fault, then the verdict."""
+        """Yield one object for each fault, then one with the result."""
         for outcome in self.outcomes:
             yield outcome.to_json()
         yield {
-            "verdict": self.verdict,
+            **self.conclusion.to_json(),
             "seed": self.seed,
             "seconds": self.seconds,
             "faults": self.injected,
             "skipped": len(self.outcomes) - self.injected,
             **asdict(self.counts),
-            "violations": list(self.violations),
-            "inconclusive_reasons": list(self.inconclusive_reasons),
             "record": str(self.record),
-            "summary": self.summary,
             **({} if self.written is None or self.own_lines else {"written": self.written}),
-            **self.outcome_fields,
+            **self.fields,
         }
 
 

@@ -31,7 +31,7 @@ from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import Interrupted, VotesyncError
 from votesync_cli.evidence.reading.file_growth import FileGrowth
 from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS
-from votesync_cli.evidence.runs import recorder, store
+from votesync_cli.evidence.runs import recorder
 from votesync_cli.evidence.votelog.clocks import measure_zero
 from votesync_cli.evidence.votelog.stream import HOLD_BACK_SECONDS
 from votesync_cli.progress import print_progress, print_warning, show_status_line
@@ -229,7 +229,7 @@ class ChaosRun:
 
     def gather_facts(self, file: FileFacts, ending: Ending, under_load: int) -> ChaosFacts:
         """Return what this run has done. Histories show that so many faults were `under_load`; otherwise the file does."""
-        facts = ChaosFacts(ending, self.noun, ended_at=time.time(), stops_clients=self.stops_clients(ending))
+        facts = ChaosFacts(ending, self.noun, has_clients=bool(self.project.clients), stops_clients=self.stops_clients(ending))
         if has_histories(self.project):
             return facts._replace(tested=under_load, has_histories=True)
         tested = self._count_tested_faults()
@@ -245,7 +245,6 @@ class ChaosRun:
             written_by_client=[max(0, count - earlier[name]) for name, count in file.by_client.items()],
             lagging_clients=self._lagging_clients,
             has_repeated_clients=self.has_repeated_clients,
-            calm_messages=self._count_calm_messages() if ending == "stalled" else None,
         )
 
     def _summarize_plan(self, seed: int) -> str:
@@ -259,12 +258,6 @@ class ChaosRun:
     def _count_tested_faults(self) -> int:
         """Return after how many faults the file has grown."""
         return sum(fault.ended < self.growth.times[-1] for fault in self.injected)
-
-    def _count_calm_messages(self) -> int | None:
-        """Return how many messages the last run without faults wrote, if both it and this run began with an empty file."""
-        runs = store.project_runs(self.project)
-        counts = [run.messages for run in runs[:-1] if run.began_empty and run.messages and not run.chaos]
-        return counts[-1] if counts and runs[-1].began_empty else None
 
     def _print_last_news(self) -> None:
         """Print all that has happened until the faults were healed. The lines of the logs take a moment to arrive."""

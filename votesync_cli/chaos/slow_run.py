@@ -199,6 +199,7 @@ class SlowRun(ChaosRun):
             is_traced=not self._lease,
             is_lost_update=isinstance(test.finding, Update),
             has_started_nodes=self.starts_nodes,
+            last_steps=self.writers_lines,
         )
 
     # --- the loop ---

@@ -16,12 +16,11 @@ from votesync_cli.chaos.results import ChaosResult
 from votesync_cli.chaos.slow_plan import SLOW_KIND, draw_delays
 from votesync_cli.cluster.engines.context import compose_file_path, read_project
 from votesync_cli.commands import completions
-from votesync_cli.commands.options import parse_duration_option
+from votesync_cli.commands.options import MessagesOption, parse_duration_option
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.chaos import run_chaos
 from votesync_cli.operations.chaos_setup import DEFAULT_SECONDS, ChaosSettings
-from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult, PagePart, Table, plural
 
 SeedOption = Annotated[int | None, typer.Option("--seed", metavar="N", help="Repeat the faults of an earlier run.")]
@@ -62,6 +61,7 @@ def chaos(
     drain: DrainOption = 60.0,
     dry_run: DryRunOption = False,
     fresh: FreshOption = False,
+    messages: MessagesOption = None,
 ) -> ChaosResult | CommandResult:
     """Inject random faults into a cluster under load, heal them, then verify the file.
 
@@ -81,13 +81,8 @@ def chaos(
             count = len(read_project(global_options).nodes)
         return _show_schedule(seed, for_, count, fault_kinds)
     is_terminal = sys.stdout.isatty() and not global_options.json
-    settings = ChaosSettings(seed, for_, drain, fault_kinds, bool(kinds), nodes, is_terminal, _render_text, fresh)
-    result = run_chaos(global_options, settings)
-    if result.explanation and is_terminal:
-        return CommandResult(result.explanation, (), result.exit_code)
-    if result.explanation and not global_options.json:  # programs read stdout
-        print_progress(_render_text(result.explanation).rstrip())
-    return result
+    settings = ChaosSettings(seed, for_, drain, fault_kinds, bool(kinds), nodes, is_terminal, _render_text, fresh, messages)
+    return run_chaos(global_options, settings)
 
 
 def _show_schedule(seed: int, seconds: float, nodes: int, kinds: Sequence[str]) -> CommandResult:

@@ -106,6 +106,15 @@ VotesOption = Annotated[
     Path | None,
     typer.Option("--votes", metavar="FILE", help="Vote logs, or a directory of *.log; default: the cluster's.", readable=False),
 ]
+MessagesOption = Annotated[
+    int | None,
+    typer.Option(
+        "--messages",
+        metavar="N",
+        min=1,
+        help="How many messages the file should have in the end, or lines or turns if its format is your own.",
+    ),
+]
 HistoryOption = Annotated[
     Path | None,
     typer.Option(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
@@ -30,15 +29,14 @@ from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.run_outcome import Request
 from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
 from votesync_cli.operations.verification import CheckOptions, check_run, conclude_run
-from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult
 from votesync_cli.verify.history import Histories
 from votesync_cli.verify.unanswered import find_unanswered
 from votesync_cli.verify.verdict import Report, drop_false_leads
 from votesync_cli.verify.wording import NO_VOTE_EVENTS
-from votesync_cli.views.page import render_page_text
 from votesync_cli.views.report.clients import ClientSummary, find_client_clock_zero, read_overtaking, summarize_clients
 from votesync_cli.views.report.markdown import render_markdown
 from votesync_cli.views.report.model import ReportEvidence, RunReport, build_report
@@ -86,22 +84,17 @@ def report(
     if html is not None:
         template = template_file("report.html.j2").read_text(encoding="utf-8")
         style = template_file("report.css").read_text(encoding="utf-8")
-        save_page(html, [render_html(model.reword_for_people(), template, style, draw_report_plots(model))])
+        save_page(html, [render_html(model, template, style, draw_report_plots(model))])
     if markdown is not None:
         save_page(markdown, [render_markdown(model)])
-    shown = model.reword_for_people() if sys.stdout.isatty() else model
-    answers = list_answer_tables(model, is_brief=shown is not model)
-    if shown is model and model.verdict and model.verdict.outcome:  # programs read stdout
-        print_progress(render_page_text([*answers, model.verdict.outcome_sentence]).rstrip())
-        answers = ()
-    # The exit code says that the report was written, whatever the verdict is.
-    return CommandResult((*shown.story, *answers, *build_headline(shown)[1:]), list(model.to_json()))
+    result = model.verdict.conclusion.page if model.verdict else [": ".join(build_headline(model))]
+    # The exit code says that the report was written, whatever the result is.
+    return CommandResult((*model.story, *list_answer_tables(model), *result), list(model.to_json()))
 
 
 def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False) -> RunReport:
     """Read the evidence, check the file, and compute the report. Raises: Inconclusive if there is nothing at all, OSError."""
-    run_evidence, verdict, histories = _check_for_report(run_evidence)
-    verdict = replace(verdict, may_be_stale=may_be_stale) if verdict else None
+    run_evidence, verdict, histories = _check_for_report(run_evidence, may_be_stale=may_be_stale)
     reader = RunReader(run_evidence)
     run_evidence = reader.evidence
     index = reader.index_votes()
@@ -136,16 +129,16 @@ def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False) -> 
     return replace(model, story=(*other_parts, *model.story, *stall, *caveat), own_lines=own_lines)
 
 
-def _check_for_report(found: RunEvidence) -> tuple[RunEvidence, Report | None, Histories | None]:
+def _check_for_report(found: RunEvidence, *, may_be_stale: bool) -> tuple[RunEvidence, Report | None, Histories | None]:
     """Return what the report needs of the check. The checker's copy of the votes is large, and is not among that."""
     found = replace(found, file=project_files.relative_to_cwd(found.file))  # the report is read on other machines
-    options = CheckOptions(saves="if it differs", keeps_logs=True)  # `runs` must not contradict it
+    options = CheckOptions(saves="if it differs", request=Request(is_about_run=True), keeps_logs=True)  # `runs` must agree
     try:
         checked = check_run(found, options)
     except (Inconclusive, FileNotFoundError):  # there is no file, and no proof that there was one
         log_suppressed_error()
         return found, None, read_run_histories(found)
-    verdict = conclude_run(checked, options, is_about_run=True)
+    verdict = conclude_run(checked._replace(report=replace(checked.report, may_be_stale=may_be_stale)), options)
     sources = {*checked.run_evidence.problems, *checked.run_evidence.notes, NO_VOTE_EVENTS}  # the report says that in its words
     notes = [note for note in drop_false_leads(verdict) if note.sentence not in sources]
     return checked.run_evidence, replace(verdict, findings=tuple(notes)), checked.evidence.histories

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import inspect
-import json
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -16,17 +15,15 @@ import typer
 
 from votesync_cli.advice import advise_for, format_command, quote_word
 from votesync_cli.cluster.project.compose.sources import OVERRIDES
-from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
+from votesync_cli.commands.options import HistoryOption, MessagesOption, RunOption, VotesOption
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, EvidenceSource, StandaloneFile
 from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source, find_other_project
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.notes import format_quote, list_separate_lines
-from votesync_cli.operations.run_outcome import MissingFile, apply_facts
+from votesync_cli.operations.run_outcome import MissingFile, Request, add_next_step, apply_facts
 from votesync_cli.operations.verification import CheckOptions, check_run, open_checked_text, verify_run
-from votesync_cli.progress import print_progress
 from votesync_cli.result import CommandResult
 from votesync_cli.verify import self_test as selftest
 from votesync_cli.verify.promises import rules_help
@@ -46,7 +43,7 @@ FileArgument = Annotated[
 SelfTestOption = Annotated[
     bool, typer.Option("--self-test", help="Damage copies of the file and show that the checks detect it.")
 ]
-StrictOption = Annotated[bool, typer.Option("--strict", help="Exit with 3 if any rule is not fully checked.")]
+StrictOption = Annotated[bool, typer.Option("--strict", help="Pass only if all was checked, answered and unchanged.")]
 JournalsOption = Annotated[
     Path | None,
     typer.Option("--journals", metavar="DIR", help="The nodes' data directories; default: the cluster's.", readable=False),
@@ -62,57 +59,44 @@ def verify(
     self_test: SelfTestOption = False,
     run: RunOption = None,
     strict: StrictOption = False,
+    messages: MessagesOption = None,
 ) -> Report | CommandResult:
     """Check that the shared file has every message once, whole and in order.
 
-    Run it in the project's directory, while the cluster runs or afterwards.
+    Run it in the project's directory, while the cluster runs or afterwards. The last lines are the result, its reason and the
+    next step. The exit code is 0 for PASS, 1 for FAIL and 3 for INCONCLUSIVE (docs/reference/exit-codes.md).
 
     Examples:
       votesync verify                 the project's output.txt, with all evidence
+      votesync verify --messages 24   your nodes stay up, and 24 messages are all
       votesync verify other.txt       any file, using only its text
       votesync verify --run latest    the last recorded run
       votesync verify --strict        for CI: missing evidence is not a pass
-
-    The exit code is 1 for a violation, and 3 if the project's file is empty or missing. It is 4 if the file cannot be read, or
-    if there is neither a file nor a project. Otherwise it is 0, even if the nodes hang, or if the file's lines are left from
-    an earlier start. So for nodes of your own, also read what `verify` prints: whether the nodes kept running, wrote every
-    message, wrote one at a time, kept the order, and used the right format. With --json, see the fields `answers` and
-    `outcome`.
-
-    Some rules need evidence from your programs (docs/guides/assignment.md). For the rule one-writer, each node has to print
-    and flush `ENTER <Unix time>` before it writes, and `LEAVE <Unix time>` afterwards, both with microseconds. For no-loss,
-    no-duplicate, no-invention and real-time, each client has to write a history, as examples/assignment/client.py does. For
-    majority, the nodes have to print a vote log (docs/reference/vote-log.md).
     """
     if run is not None and target is not None:
         raise UsageError("FILE and --run cannot be combined.", "A run has its own output.txt: omit FILE.")
     if strict and self_test:
         raise UsageError("--strict and --self-test cannot be combined.", "Omit one of them.")
     overrides = EvidenceOverrides(history, votes, journals).validated(EnvironmentFault)
-    options = CheckOptions(target, show_progress=partial(_show_progress, global_options))
+    request = Request(messages, strict, is_about_run=run is not None)
+    options = CheckOptions(target, request=request, show_progress=partial(_show_progress, global_options))
     other_project = find_other_project(global_options, target) if target is not None else None
     if other_project is not None:
         global_options = replace(global_options, file=other_project)
         # --file selects that file alone, so a command with it would start the project without its override file.
         can_advise = not any((other_project.parent / name).exists() for name in OVERRIDES)
         # A project that was not asked for, such as a backup, stays as it is.
-        options = options._replace(saves="never", can_advise=can_advise)
-    is_for_program = global_options.json or not sys.stdout.isatty()
+        options = options._replace(saves="never", request=request._replace(can_advise=can_advise))
     with advise_for(global_options.project_flags):
         subject = find_evidence_source(global_options, run, target, needs_votes=False)
         if self_test:
             return _run_self_test(global_options, subject, overrides, options._replace(saves="never"))
         try:
-            report = verify_run(global_options, subject, overrides, options, is_about_run=run is not None)
+            report = verify_run(global_options, subject, overrides, options)
         except MissingFile as error:
-            report = error.report
-            if report.outcome and global_options.json:
-                sys.stdout.writelines(json.dumps(row, ensure_ascii=False) + "\n" for row in report.to_json())
-            if is_for_program or not report.outcome:
-                raise
             log_suppressed_error()
-    report = replace(_add_compose_error(report, subject), is_strict=strict)
-    return _print_on_stderr(report, is_json=global_options.json) if is_for_program else replace(report, is_brief=True)
+            report = error.report
+    return _add_compose_error(report, subject)
 
 
 # \b keeps Click from wrapping these lines.
@@ -125,31 +109,9 @@ def _add_compose_error(report: Report, subject: EvidenceSource) -> Report:
     if not (isinstance(subject, StandaloneFile) and subject.compose_error):
         return report
     command = format_command(f"verify {quote_word(str(subject.path))}")
-    report = apply_facts(
-        report, RunFacts(summarize_file(report), RunState(), untested_code=subject.compose_error, has_failed_start=True)
-    )
-    return replace(report, failed_start=subject.compose_error, next_step=f"To check the file as it is, run {command}.")
-
-
-def _print_state_of_run(report: Report) -> None:
-    """Print the notes about the run on stderr, with the table and the printed lines that JSON does not have."""
-    for sentence in report.stall:
-        print_progress(sentence)
-    for table in filter(None, (note.table for note in report.findings)):
-        print_progress(str(table))
-    if lines := list_separate_lines(report.findings):
-        print_progress(f"The services printed:{format_quote(lines)}")
-
-
-def _print_on_stderr(report: Report, *, is_json: bool) -> Report:
-    """Print what stdout lacks in a pipe or with JSON, such as a doubt about the current code. Return the report."""
-    if is_json:
-        _print_state_of_run(report)
-    if report.older_lines:
-        print_progress(f"{report.older_lines} {report.next_step}".rstrip())
-    if report.caveat:
-        print_progress(report.caveat)
-    return report
+    facts = RunFacts(summarize_file(report), RunState(), untested_code=subject.compose_error, has_failed_start=True)
+    report = replace(apply_facts(report, facts), failed_start=subject.compose_error)
+    return add_next_step(report, f"To check the file as it is, run {command}.")
 
 
 def _run_self_test(
@@ -161,7 +123,7 @@ def _run_self_test(
             raise UsageError("--self-test has to read the file more than once, which a pipe does not allow.", "Name a file.")
         checked = check_run(run_evidence, options)
     with open_checked_text(checked.run_evidence, options) as (text, _):
-        result = selftest.self_test(text.file, checked.evidence, text.size, is_for_terminal=sys.stdout.isatty())
+        result = selftest.self_test(text.file, checked.evidence, text.size)
     return checked.report if isinstance(result, Report) else result
 
 

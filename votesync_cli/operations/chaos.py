@@ -9,29 +9,38 @@ from dataclasses import replace
 from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.chaos import evaluation
 from votesync_cli.chaos.explanation import advise_next_step, show_violation
-from votesync_cli.chaos.results import MIN_MESSAGES, ChaosResult, find_inconclusive_reasons, timeline_table
+from votesync_cli.chaos.results import MIN_MESSAGES, ChaosResult, Counts, find_inconclusive_reasons, timeline_table
 from votesync_cli.chaos.run import ChaosRun, write_json_lines
 from votesync_cli.cluster.engines import context
 from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.path_text import remove_directories
-from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
+from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS
 from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.reading.voting import logs_votes
+from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.file_copies import delay_writers
+from votesync_cli.evidence.votelog.events import Event
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.chaos_setup import ChaosSettings, prepare_run
 from votesync_cli.operations.file_watch import FileWatch
-from votesync_cli.operations.run_outcome import apply_facts, gather_facts
-from votesync_cli.operations.verification import CheckedRun, CheckOptions, check_run, list_private_directories, record_verdict
+from votesync_cli.operations.run_outcome import add_next_step, advise_on_count, apply_facts, excuse_open_round, gather_facts
+from votesync_cli.operations.verification import (
+    CheckedRun,
+    CheckOptions,
+    check_run,
+    list_private_directories,
+    merge_rules,
+    save_verdict,
+)
 from votesync_cli.progress import (
     print_progress,
     show_status_line,
 )
-from votesync_cli.verify.conclusion import Outcome
-from votesync_cli.verify.next_step import show_next_step
-from votesync_cli.verify.run_facts import ChaosFacts, Ending, FileFacts, RunState, is_open_round
-from votesync_cli.verify.verdict import Status, Verdict, show_conclusion
+from votesync_cli.verify.conclusion import Result
+from votesync_cli.verify.outcome import select_observations
+from votesync_cli.verify.run_facts import ChaosFacts, Ending, FileFacts, RunFacts, RunState
+from votesync_cli.verify.verdict import Report, show_answers
 
 
 def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosResult:
@@ -51,13 +60,19 @@ def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosRe
         may_rewrite = run.project.declared_file and not run.growth.messages
         with delay_writers(run.project.output) if may_rewrite else contextlib.nullcontext():
             checked = _check_file(run, ending, is_stopped_next=is_stopped_next)
-        result = _judge_run(run, checked, traffic, settings, ending, failures, obstacle)
-        _save_verdict(run, checked.run_evidence, result, settings)
+        logs = evaluation.vote_events(checked.run_evidence.logs.lines_by_node(), run.started_at, run.clock_zero)
+        counts = evaluation.count_activity(traffic, run.outcomes, [event for event, _ in logs])
+        facts = gather_facts(*checked)._replace(expected_messages=settings.messages)
+        seen = _gather_chaos_facts(run, checked, facts.file, counts, ending, obstacle)._replace(failures=failures)
+        # Once the clients were stopped, the state of the services shows nothing about the program.
+        state = RunState() if run.controls_clients else facts.state
+        facts = facts._replace(chaos=seen, state=state, turns=sum(seen.writes_by_node.values()))
+        checked = checked._replace(report=_judge_run(run, checked.report, facts, seen, settings))
+        result = _describe_run(run, checked, facts.file, seen, counts, logs, settings)
+        _save_verdict(run, checked, seen, result, settings)
         if not is_stopped_next:
             _stop_clients(run, ending)  # after the check, since a correct node need not survive the end of its client
-    if run.news:
-        result = replace(result, advice=f"To see what each fault did: {format_command_line('report')}")
-    return replace(result, report=replace(checked.report, is_brief=True).page) if settings.is_terminal else result
+    return result
 
 
 def _repeat_finished_clients(run: ChaosRun) -> None:
@@ -74,7 +89,7 @@ def _repeat_finished_clients(run: ChaosRun) -> None:
 def _wait_for_nodes(
     run: ChaosRun, traffic: evaluation.ClientTraffic, limit: float, before: Sequence[NodeStatus], *, keeps_nodes: bool
 ) -> tuple[Ending, list[str]]:
-    """Wait for the nodes after the faults. Return how the run has ended, and a sentence for each failure of a node."""
+    """Wait for the nodes after the faults. Return how the run has ended, and each way in which they have not recovered."""
     run.print_step(f"{'All' if run.is_healed else 'Not all'} faults are healed. Waiting for the nodes to write everything.")
     ending: Ending = "writing" if evaluation.has_histories(run.project) else run.wait_for_round(limit)
     undrained = []
@@ -88,9 +103,7 @@ def _wait_for_nodes(
         if keeps_nodes:
             run.print_step(f"The clients are stopped, the nodes keep running. {format_command('up')} restarts the clients.")
     show_status_line("")
-    failures = list(run.unexpected_exits.values())
-    if not run.start_errors:  # a cluster with nodes missing cannot be expected to drain
-        failures += undrained
+    failures = [] if run.start_errors else undrained  # a cluster with nodes missing cannot be expected to drain
     return "stalled" if undrained and ending != "crashed" else ending, failures
 
 
@@ -103,107 +116,96 @@ def _check_file(run: ChaosRun, ending: Ending, *, is_stopped_next: bool) -> Chec
     checked = check_run(found, CheckOptions(keeps_logs=True, saves="never", names_old_file=not is_stopped_next))
     report = checked.report
     if (ending == "writing" or run.has_repeated_clients) and report.rounds and not run.project.node_kind.is_built_in:
-        excused = Verdict("complete", Status.NOT_CHECKED, "", "a run that chaos has not ended within a round")
-        verdicts = tuple(excused if is_open_round(verdict) else verdict for verdict in report.verdicts)
-        checked = checked._replace(report=replace(report, verdicts=verdicts))
-    record_verdict(checked.run_evidence, "verify", checked.report.to_json())
+        return checked._replace(report=excuse_open_round(report))
     return checked
 
 
-def _judge_run(
+def _gather_chaos_facts(
+    run: ChaosRun, checked: CheckedRun, file: FileFacts, counts: Counts, ending: Ending, obstacle: str
+) -> ChaosFacts:
+    """Return what the test has seen. If the clients keep histories, those show whether it had enough load."""
+    project = run.project
+    seen = run.gather_facts(file, ending, counts.under_load)
+    doubts = [f"{name} could not be restarted: {reason}" for name, reason in run.start_errors.items()]
+    if seen.has_histories:
+        unchecked = evaluation.rules_without_evidence(checked.report) if project.node_kind.is_built_in else []
+        clients = len(project.repeatable_clients)
+        doubts += find_inconclusive_reasons(run.outcomes, counts, clients, unchecked, obstacle, seen.minimum or MIN_MESSAGES)
+    proven_writers = run.prove_two_writers(file, checked.evidence)
+    return seen._replace(crashes=list(run.unexpected_exits.values()), doubts=doubts, proven_writers=proven_writers)
+
+
+def _judge_run(run: ChaosRun, report: Report, facts: RunFacts, seen: ChaosFacts, settings: ChaosSettings) -> Report:
+    """Return the report with its result and the next step."""
+    report = apply_facts(report, facts)
+    conclusion = report.conclusion
+    if facts.is_built_in:
+        return add_next_step(report, report.advice or f"To see what each fault did: {format_command_line('report')}")
+    step = report.advice or (advise_on_count(facts) if conclusion.result is Result.INCONCLUSIVE else "")
+    return add_next_step(
+        report, step or advise_next_step(run, seen, conclusion, settings.format_options(), is_fresh=settings.fresh)
+    )
+
+
+def _describe_run(
     run: ChaosRun,
     checked: CheckedRun,
-    traffic: evaluation.ClientTraffic,
+    file: FileFacts,
+    seen: ChaosFacts,
+    counts: Counts,
+    logs: Sequence[tuple[Event, str]],
     settings: ChaosSettings,
-    ending: Ending,
-    failures: Sequence[str],
-    obstacle: str,
 ) -> ChaosResult:
-    """Return the verdict. The histories decide whether votesync's own nodes were tested enough; otherwise the outcome does."""
-    project = run.project
-    report, run_evidence, evidence, _ = checked
-    facts = gather_facts(report, run_evidence)
-    proven_writers = run.prove_two_writers(facts.file, evidence)
-    failures = [*failures, proven_writers] if proven_writers else failures
-    logs = evaluation.vote_events(run_evidence.logs.lines_by_node(), run.started_at, run.clock_zero)
-    violations = (*failures, report.sentence) if report.failed else tuple(failures)
-    events = [event for event, _ in logs]
+    """Return what `chaos` prints. After a failure, the vote logs of the test are kept with its record."""
+    report, run_evidence, evidence = checked
     outcomes = tuple(sorted(run.outcomes, key=lambda outcome: outcome.number))
     timeline = None
-    if violations:
+    if report.conclusion.result is Result.FAIL:
         votes = evaluation.counterexample_votes(report)
         vote_times = [float(vote["ts"]) for vote in votes if isinstance(vote.get("ts"), int | float)]
-        timeline = timeline_table(list(evaluation.timeline_rows(outcomes, events, votes)), run.started_at, vote_times)
+        rows = evaluation.timeline_rows(outcomes, [event for event, _ in logs], votes)
+        timeline = timeline_table(list(rows), run.started_at, vote_times)
         project_files.write_file(run.record / "votes.jsonl", "".join(f"{line}\n" for _, line in logs))
-    counts = evaluation.count_activity(traffic, outcomes, events)
-    doubts = [f"{name} could not be restarted: {reason}" for name, reason in run.start_errors.items()]
-    seen = run.gather_facts(facts.file, ending, counts.under_load)
-    if seen.has_histories:
-        unchecked = evaluation.rules_without_evidence(report) if project.node_kind.is_built_in else []
-        doubts += find_inconclusive_reasons(
-            outcomes, counts, len(project.repeatable_clients), unchecked, obstacle, seen.minimum or MIN_MESSAGES
-        )
-    else:
-        counts = replace(counts, under_load=seen.tested)
-    seen = seen._replace(failures=failures, doubts=doubts, proven_writers=proven_writers)
-    # Once the clients were stopped, the state of the services shows nothing about the program.
-    facts = facts._replace(chaos=seen, state=RunState() if run.controls_clients else facts.state)
-    judged = apply_facts(report, facts)
-    is_decided = judged.outcome in (Outcome.MISTAKE, Outcome.NO_MISTAKE)
-    if not (is_decided or (project.node_kind.is_built_in and seen.has_histories)):
-        doubts = [finding["text"] for finding in judged.outcome_fields["evidence"]]
-    result = ChaosResult(
+    own_lines = file.unread_lines if file.has_own_format else 0
+    details = report.details
+    fields: dict[str, object] = {"not_checked": [verdict.rule for verdict in report.unchecked]}
+    if report.may_be_custom:
+        violation = tuple(show_violation(run, report, evidence, file, seen))
+        details = (*violation, *([""] if violation else []), *show_answers(report))
+        fields |= {"violation": settings.render_text(violation).splitlines(), "tested_writes": seen.tested_writes}
+        fields |= {"messages": own_lines or report.blocks, "messages_by_client": file.by_client}
+    return ChaosResult(
         settings.seed,
         run.seconds,
         outcomes,
-        counts,
-        violations,
-        tuple(doubts),
-        report.page,
+        counts if seen.has_histories else replace(counts, under_load=seen.tested),
+        report.conclusion,
+        details,
         timeline,
         run.record,
-        report.summary.text,
         logs_votes(run_evidence.node_kind, run_evidence.logs.lines_by_node()),
         written=None if seen.has_histories else seen.written,
-        own_lines=facts.file.unread_lines if facts.file.has_own_format else 0,
+        own_lines=own_lines,
+        fields=fields,
     )
-    if project.node_kind.is_built_in:
-        return replace(result, advice=" ".join(seen.gaps))
-    return _add_explanation(result, run, checked._replace(report=judged), facts.file, seen, settings)
 
 
-def _add_explanation(
-    result: ChaosResult, run: ChaosRun, checked: CheckedRun, file: FileFacts, seen: ChaosFacts, settings: ChaosSettings
-) -> ChaosResult:
-    report = checked.report
-    violation = tuple(show_violation(run, report, checked.evidence, file, seen))
-    advice = advise_next_step(run, seen, Outcome(report.outcome), settings.format_options(), is_fresh=settings.fresh)
-    untested = () if seen.tested_writes or seen.two_writers else seen.gaps[:1]  # a pass would mislead without it
-    details = (*untested, *violation, "") if untested or violation else ()
-    explanation = (*details, *show_conclusion(report), *show_next_step(report.advice), *advice)
-    outcomes = [finding["kind"] for finding in report.outcome_fields["evidence"]]
-    fields = {
-        "outcome": report.outcome,
-        "outcome_sentence": report.outcome_sentence,
-        "violation": settings.render_text(violation).splitlines(),
-        "explanation": settings.render_text(explanation).splitlines(),
-        "messages": result.own_lines or report.blocks,
-        "stalled": seen.ending == "stalled" and Outcome.NOT_FINISHED in outcomes,
-        "finished": seen.ending == "finished",
-        "not_checked": [verdict.rule for verdict in report.unchecked],
-        "tested_writes": seen.tested_writes,
-        **report.outcome_fields,
-    }
-    return replace(result, explanation=explanation, outcome_fields=fields)
-
-
-def _save_verdict(run: ChaosRun, run_evidence: RunEvidence, result: ChaosResult, settings: ChaosSettings) -> None:
-    """Save the verdict as text and as JSON. Both are packed with the run, so they name no directory of this machine."""
+def _save_verdict(run: ChaosRun, checked: CheckedRun, seen: ChaosFacts, result: ChaosResult, settings: ChaosSettings) -> None:
+    """Save the result as text and as JSON. Both are packed with the run, so they name no directory of this machine."""
+    report, run_evidence, _ = checked
     private = list_private_directories(run_evidence)
     project_files.write_file(run.record / "verdict.txt", remove_directories(settings.render_text(result.page), private))
     write_json_lines(run.record / "verdict.jsonl", remove_directories(list(result.to_json()), private))
+    verdict = merge_rules(run_evidence, report)
+    has_earlier_failure = verdict.result is Result.FAIL and verdict.has_failures
     if run.has_saved_schedule:
-        record_verdict(run_evidence, "chaos", result.to_json())
+        observations = select_observations(result.conclusion, seen)
+        verdict = verdict.with_chaos(result.to_json(), observations, sum(seen.writes_by_node.values()), store.now())
+    if result.conclusion.result is Result.PASS:
+        verdict = replace(verdict, expected_messages=settings.messages)
+    if result.conclusion.result is Result.FAIL or not has_earlier_failure:
+        verdict = verdict.with_conclusion(result.conclusion, "chaos", store.now())
+    save_verdict(run_evidence, verdict)
 
 
 def _stop_clients(run: ChaosRun, ending: Ending) -> None:

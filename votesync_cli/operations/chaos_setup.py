@@ -67,11 +67,13 @@ class ChaosSettings(NamedTuple):
     is_terminal: bool
     render_text: Callable[[Sequence[PagePart]], str]
     fresh: bool = False
+    messages: int | None = None
 
     def format_options(self) -> str:
         """Return the options that repeat the same faults."""
         options = [f"--kinds {','.join(self.kinds)}"] if self.has_named_kinds else []
         options += [f"--for {self.seconds:g}s"] if self.seconds != DEFAULT_SECONDS else []
+        options += [f"--messages {self.messages}"] if self.messages else []
         return " ".join([*options, f"--seed {self.seed}"])
 
 

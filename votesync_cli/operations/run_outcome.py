@@ -1,12 +1,13 @@
-"""Adds to a report what the run of the user's nodes has shown, and the one thing to do next."""
+"""Gathers the facts about a run, and adds to its report the result and the one thing to do next."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from math import inf
+from typing import NamedTuple
 
-from votesync_cli.advice import advise_fresh_start, format_command, format_command_line, format_fresh_chaos
+from votesync_cli.advice import advise_fresh_start, format_command, format_command_line, format_fresh_chaos, quote_word
 from votesync_cli.cluster.deploy.failures import (
     find_failures,
     group_failures,
@@ -18,24 +19,36 @@ from votesync_cli.cluster.deploy.failures import (
 )
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.idle_clients import advise_on_sending
-from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
-from votesync_cli.errors import Inconclusive
+from votesync_cli.cluster.project.services import ComposeProject, NodeKind
+from votesync_cli.errors import EnvironmentFault, Inconclusive
+from votesync_cli.evidence.reading.checking import find_unanswered_of_run
 from votesync_cli.evidence.reading.earlier_starts import describe_failed_start, describe_older_lines, describe_untested_code
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.idle_nodes import find_idle_nodes
 from votesync_cli.evidence.reading.missing_file import advise_on_missing_output, has_no_messages
 from votesync_cli.evidence.reading.own_lines import is_binary_file
-from votesync_cli.evidence.reading.stall import describe_run, is_running_client
+from votesync_cli.evidence.reading.stall import STALL_SECONDS, describe_run, is_running_client, list_stalled
+from votesync_cli.evidence.runs.verdicts import RunVerdict
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.notes import FILE_HAS_STOPPED, Note
+from votesync_cli.result import plural
+from votesync_cli.verify.answers import FAILURES, Code, Finding, Reply
 from votesync_cli.verify.check import Evidence
-from votesync_cli.verify.conclusion import PASSES
+from votesync_cli.verify.conclusion import Result
 from votesync_cli.verify.next_step import NextStep
 from votesync_cli.verify.outcome import decide_outcome
-from votesync_cli.verify.run_facts import RunFacts, RunState, summarize_file
-from votesync_cli.verify.unanswered import find_unanswered
-from votesync_cli.verify.verdict import Report, add_notes
+from votesync_cli.verify.questions import count_written, has_run_ended
+from votesync_cli.verify.run_facts import RunFacts, RunState, is_open_round, summarize_file
+from votesync_cli.verify.verdict import Report, Status, Verdict, add_notes
+
+
+class Request(NamedTuple):
+    """What the user has asked of a check."""
+
+    expected_messages: int | None = None
+    is_strict: bool = False
+    is_about_run: bool = False  # and not about the file as it is now, so failures that earlier checks have found count too
+    can_advise: bool = True  # commands that are suggested would work
 
 
 class MissingFile(Inconclusive):
@@ -44,9 +57,9 @@ class MissingFile(Inconclusive):
     report: Report
 
 
-def explain_missing_file(error: Inconclusive, run_evidence: RunEvidence, evidence: Evidence) -> MissingFile:
+def explain_missing_file(error: Inconclusive, run_evidence: RunEvidence, evidence: Evidence, request: Request) -> MissingFile:
     """Return the error for a missing file with how the run stands, and without a hint that this state makes useless."""
-    unanswered = find_unanswered(evidence.histories, run_evidence.observed_at)
+    unanswered = find_unanswered_of_run(run_evidence, evidence)
     notes = list(describe_run(run_evidence, unanswered))
     project = run_evidence.project
     hint = "" if _is_explained(notes, run_evidence) and project and has_no_messages(project) else error.hint
@@ -54,8 +67,11 @@ def explain_missing_file(error: Inconclusive, run_evidence: RunEvidence, evidenc
     report = Report(str(run_evidence.file), size=0, blocks=0, rounds=0, sessions=0, seconds=0.0, verdicts=())
     report = replace(report, unanswered=len(unanswered), failed_start=describe_failed_start(run_evidence))
     report = add_notes(report, Note(error.message, is_about_run=True), *notes)
-    # A run may have been recorded without its file, although the nodes wrote one.
-    explained.report = add_outcome(report, run_evidence, evidence) if project else report
+    if not project:  # a run may have been recorded without its file, although the nodes wrote one
+        explained.report = replace(report, advice=hint)
+        return explained
+    report = add_result(report, run_evidence, evidence, request, run_evidence.read_verdict_of_services())
+    explained.report = add_next_step(report, report.conclusion.next_step or hint)
     return explained
 
 
@@ -82,92 +98,97 @@ def describe_caveat(report: Report, run_evidence: RunEvidence, *, can_advise: bo
     return f"{fact} To test the current code, {advise_on_sending(project)}."
 
 
-def add_outcome(report: Report, run_evidence: RunEvidence, evidence: Evidence, *, can_advise: bool = True) -> Report:
-    """Return the report with its outcome, unless votesync's own nodes have written the file. Raises: OSError."""
-    if not evidence.may_be_custom:
-        return report
-    facts = _recall_chaos(gather_facts(report, run_evidence), run_evidence)
+def add_result(report: Report, run_evidence: RunEvidence, evidence: Evidence, request: Request, verdict: RunVerdict) -> Report:
+    """Return the report with its result, to which the stored `verdict` adds what only `chaos` could see. Raises: OSError."""
+    facts = gather_facts(report, run_evidence, evidence)._replace(
+        expected_messages=request.expected_messages or verdict.expected_messages,
+        is_strict=request.is_strict,
+        observations=_recall_observations(verdict, run_evidence, request),
+        turns=verdict.turns,
+    )
     report = apply_facts(report, facts)
-    state = facts.state
-    older_lines = "" if facts.untested_code else describe_older_lines(report, run_evidence, evidence)
-    project = run_evidence.project if can_advise else None
-    advice = ""
-    if project and (facts.untested_code or older_lines):
-        advice = advise_fresh_start(project.directory)
-    elif (
-        facts.chaos
-        and facts.chaos.stops_clients
-        and not state.needs_no_clients
-        and (state.running_clients or not state.finished_clients)
-    ):
-        advice = "chaos has ended its test by stopping the clients. A crash that follows from that does not count."
-    elif project and report.is_empty:
-        advice = _advise_on_empty_file(report, run_evidence, project)
-    elif project and report.outcome_so_far in PASSES and _was_calm(run_evidence):
-        step = "If the clients are done, test" if state.stalled_seconds else "Test"
-        text = f"The run was calm, so a wrong vote can pass by luck. {step} with slow nodes"
-        advice = NextStep(f"{text}:", format_fresh_chaos("--kinds slow"))
-        if project.declared_file:  # --fresh would empty a file that the nodes may need
-            advice = NextStep(f"{text}. Run {format_command('down')}, and then:", format_command_line("chaos --kinds slow"))
-    if not report.failed_start and any(note.advice == advice for note in report.findings):
-        advice = ""
-    return replace(report, older_lines=older_lines, next_step=advice)
+    if evidence.may_be_custom and not facts.untested_code:
+        report = replace(report, older_lines=describe_older_lines(report, run_evidence, evidence))
+    return add_next_step(report, _choose_next_step(report, facts, run_evidence) if request.can_advise else report.advice)
 
 
 def apply_facts(report: Report, facts: RunFacts) -> Report:
-    """Return the report with the outcome that follows from these facts."""
+    """Return the report with the result that follows from these facts."""
     conclusion = decide_outcome(facts)
-    so_far = decide_outcome(facts._replace(expected_messages=0))
-    fields = conclusion.to_json() | {
-        "signs": [str(note) for note in report.findings if note.problem and not note.stalled_seconds],
-        "messages_by_client": facts.file.by_client,
-        "facts": facts.to_json(),
-    }
-    report = replace(report, conclusion=conclusion, outcome_so_far=so_far.outcome.value, sentence_so_far=so_far.sentence)
-    return replace(report, outcome=conclusion.outcome.value, outcome_sentence=conclusion.sentence, outcome_fields=fields)
+    if conclusion.result is not Result.FAIL:
+        report = excuse_open_round(report)
+    return replace(report, decision=conclusion, may_be_custom=not facts.is_built_in)
 
 
-def _recall_chaos(facts: RunFacts, run_evidence: RunEvidence) -> RunFacts:
-    """Add what `chaos` saw, unless the run has gone on since.
-
-    A run that has finished under random faults is judged by its file, even if those had too little load.
-    """
-    verdict = run_evidence.read_verdict_of_services()
-    if not (verdict.chaos and facts.file.most_messages):
-        return facts
-    with suppress_and_log(KeyError, TypeError):  # another version has stored no facts, or other ones
-        stored = verdict.chaos[-1]["facts"]
-        file, state, chaos, _, expected, _ = RunFacts.from_json(
-            stored | {"state": verdict.state_after_chaos or stored["state"]}
-        )
-        started_at = max((each.started_at or 0 for each in run_evidence.services if not each.restarts), default=0)
-        if chaos and started_at <= chaos.ended_at and (chaos.stops_clients or file.size == facts.file.size):
-            is_excused = chaos.has_repeated_clients and not facts.file.broken_rules
-            minimum = chaos.minimum if chaos.delays_writes or chaos.stops_clients else 0
-            chaos = chaos._replace(minimum=minimum, doubts=(), has_repeated_clients=is_excused, is_recalled=True)
-            has_stopped_services = chaos.has_started_nodes or (chaos.stops_clients and not state.needs_no_clients)
-            if run_evidence.services and not has_stopped_services:
-                state = _update_state(state, facts.state, run_evidence.services)
-            # A report on the whole run repeats the failures as a broken rule.
-            rules = {rule: text for rule, text in facts.file.broken_rules.items() if rule != "chaos" or not chaos.failures}
-            return facts._replace(
-                file=facts.file._replace(broken_rules=rules), state=state, chaos=chaos, expected_messages=expected
-            )
-    return facts
+def excuse_open_round(report: Report) -> Report:
+    """Return the report without the failure of an open last round, which the user's nodes may leave if their run goes on."""
+    excused = Verdict("complete", Status.NOT_CHECKED, "", "a run that has ended its last round")
+    return replace(report, verdicts=tuple(excused if is_open_round(verdict) else verdict for verdict in report.verdicts))
 
 
-def _update_state(earlier: RunState, current: RunState, services: Iterable[ServiceState]) -> RunState:
-    """Return the state after a test, since a node may have crashed or begun to hang since the `earlier` check.
+def add_next_step(report: Report, step: str) -> Report:
+    """Return the report with this next step."""
+    return replace(report, decision=report.conclusion._replace(next_step=step))
 
-    Even a correct node may crash when the user stops another service. So if that may have happened, a new error is only a
-    doubt. A node that has exited with 0 may have finished, or may have handled the signal.
-    """
-    ended = (each for each in services if has_ended(each) and not has_crashed(each))
-    if not any(each.role == "node" or each.exit_code for each in ended):
-        return current
-    idle = current if current.idle_nodes else earlier
-    late_problems = [problem for problem in current.problems if problem not in earlier.problems]
-    return earlier._replace(idle_nodes=idle.idle_nodes, written_at=idle.written_at, late_problems=late_problems)
+
+def _recall_observations(verdict: RunVerdict, run_evidence: RunEvidence, request: Request) -> list[Finding]:
+    """Return what `chaos` has seen. Services that were started since may run other code, but the run keeps its failures."""
+    started_at = max((each.started_at or 0 for each in run_evidence.services if not each.restarts), default=0)
+    if started_at <= verdict.observed_at:
+        return list(verdict.observations)
+    return [finding for finding in verdict.observations if request.is_about_run and finding.answer is Reply.NO]
+
+
+def advise_on_count(facts: RunFacts, run_argument: str = "") -> str:
+    """Return the command that passes a run which has stopped, if all that it lacks is the number of messages; otherwise ""."""
+    count = count_written(facts)
+    if facts.expected_messages or not count or decide_outcome(facts).reason in (Code.STILL_RUNNING, Code.PASSED):
+        return ""
+    if not (facts.state.idle_nodes or facts.state.stalled_seconds or facts.state.is_past or has_run_ended(facts)):
+        return ""
+    if decide_outcome(facts._replace(expected_messages=count)).result is not Result.PASS:
+        return ""
+    return NextStep("If that is all, run:", format_command_line(f"verify {run_argument}--messages {count}"))
+
+
+def _choose_next_step(report: Report, facts: RunFacts, run_evidence: RunEvidence) -> str:
+    """Return the one step that would decide an inconclusive result, undo a failure, or test more than this check has."""
+    conclusion = report.conclusion
+    project = run_evidence.project
+    if report.advice or facts.is_only_text:
+        return report.advice
+    run_argument = f"--run {quote_word(run_evidence.run.name)} " if run_evidence.run and not project else ""
+    if conclusion.result is Result.INCONCLUSIVE and (step := advise_on_count(facts, run_argument)):
+        return step
+    if project is None:
+        return ""
+    if conclusion.reason is Code.CANNOT_WRITE:
+        return NextStep("To see why, run:", format_command_line("status"))
+    if conclusion.reason is Code.STILL_RUNNING and facts.state.running_clients and not facts.state.is_past:
+        return NextStep("Wait for the clients, and check again:", format_command_line("wait"), format_command_line("verify"))
+    return "" if facts.is_built_in else _advise_on_users_nodes(report, facts, run_evidence, project)
+
+
+def _advise_on_users_nodes(report: Report, facts: RunFacts, run_evidence: RunEvidence, project: ComposeProject) -> str:
+    conclusion = report.conclusion
+    if facts.untested_code or (report.older_lines and conclusion.result is not Result.PASS):
+        advice = advise_fresh_start(project.directory)
+    elif report.is_empty:
+        advice = _advise_on_empty_file(report, run_evidence, project)
+    elif any(each.answer in FAILURES for each in conclusion.answers) or not _was_calm(run_evidence):
+        return ""
+    else:
+        return _advise_on_slow_test(facts, project)
+    return "" if not report.failed_start and any(note.advice == advice for note in report.findings) else advice
+
+
+def _advise_on_slow_test(facts: RunFacts, project: ComposeProject) -> str:
+    text = "The run was calm, so a wrong vote can pass by luck. Test with slow nodes"
+    if facts.file.has_own_format:
+        text = "Test whether one node writes at a time"
+    if project.declared_file:  # --fresh would empty a file that the nodes may need
+        return NextStep(f"{text}:", format_command_line("down"), format_command_line("chaos --kinds slow"))
+    return NextStep(f"{text}:", format_fresh_chaos("--kinds slow"))
 
 
 def _was_calm(run_evidence: RunEvidence) -> bool:
@@ -200,13 +221,43 @@ def _describe_restart_errors(run_evidence: RunEvidence) -> Iterator[str]:
             yield f"{name_services(group)} printed an error, and {restart} ({escape_for_terminal(error.message)})"
 
 
-def gather_facts(report: Report, run_evidence: RunEvidence) -> RunFacts:
+def _describe_write_obstacle(report: Report, run_evidence: RunEvidence, evidence: Evidence) -> str:
+    """Return why votesync's own nodes cannot write now; "" if they can, or if there are none because the project is down."""
+    nodes = [each for each in run_evidence.services if each.role == "node"]
+    if not (nodes and run_evidence.project) or run_evidence.has_recorded_services or evidence.may_be_custom:
+        return ""
+    running = sum(node.state == "running" for node in nodes)
+    if 2 * running <= len(nodes):
+        return f"the cluster cannot write now, with {running} of {plural(len(nodes), 'node')} running"
+    waiting = list_stalled(find_unanswered_of_run(run_evidence, evidence)) if report.unanswered else ()
+    if waiting and run_evidence.read_quiet_seconds() >= STALL_SECONDS and any(map(is_running_client, run_evidence.services)):
+        return f"the cluster writes nothing now, although {plural(len(waiting), 'message')} wait"
+    return ""
+
+
+def _is_crash(service: ServiceState, node_kind: NodeKind) -> bool:
+    """Return whether a service has failed by a fault of its program.
+
+    votesync's own programs say by their exit code that they have ended on purpose (docs/reference/exit-codes.md#services): a
+    node because its disk or its port has failed, and a demo client because its messages have timed out.
+    """
+    if node_kind.is_built_in and service.role == "node" and service.exit_code == EnvironmentFault.exit_code:
+        return False
+    if service.role == "client" and service.exit_code == 1 and not node_kind.is_hand_written:
+        return False
+    return has_crashed(service)
+
+
+def gather_facts(report: Report, run_evidence: RunEvidence, evidence: Evidence) -> RunFacts:
     """Return what the file and the services show now. Raises: OSError."""
     services = sorted(run_evidence.services, key=lambda each: (each.role != "node", each.id, each.service))
     clients = [each for each in services if each.role == "client"]
     # A client that ended before any node began has sent nothing. It may be a job that prepares the directory.
     began_at = min((each.started_at or 0 for each in services if each.role == "node"), default=0)
     problems = dict.fromkeys(note.problem for note in report.findings if note.is_about_run)
+    crashed = [each.service for each in services if _is_crash(each, run_evidence.node_kind)]
+    if not crashed and any(map(has_crashed, services)):  # the notes call each exit with an error a problem
+        problems.clear()
     have_nodes_finished = have_all_nodes_finished(services)
     idle_nodes, written_at = find_idle_nodes(run_evidence)
     state = RunState(
@@ -214,7 +265,7 @@ def gather_facts(report: Report, run_evidence: RunEvidence) -> RunFacts:
         running_clients=[each.service for each in clients if not (has_ended(each) or have_nodes_finished)],
         stopped_clients=_list_stopped(services, "client"),
         stopped_nodes=_list_stopped(services, "node"),
-        crashed=[each.service for each in services if has_crashed(each)],
+        crashed=crashed,
         stalled_seconds=max((note.stalled_seconds for note in report.findings), default=0.0),
         is_past=run_evidence.has_recorded_services,
         problems=[problem for problem in problems if problem not in ("", FILE_HAS_STOPPED)],
@@ -224,9 +275,18 @@ def gather_facts(report: Report, run_evidence: RunEvidence) -> RunFacts:
         idle_nodes=idle_nodes,
         written_at=written_at,
         restart_errors=list(_describe_restart_errors(run_evidence)),
+        write_obstacle=_describe_write_obstacle(report, run_evidence, evidence),
     )
-    untested_code = describe_untested_code(report, run_evidence)
     file = summarize_file(report)
     if file.has_own_format:
         file = file._replace(is_binary=is_binary_file(run_evidence.file))
-    return RunFacts(file, state, untested_code=untested_code, has_failed_start=bool(report.failed_start))
+    return RunFacts(
+        file,
+        state,
+        untested_code=describe_untested_code(report, run_evidence) if evidence.may_be_custom else "",
+        has_failed_start=bool(report.failed_start),
+        is_built_in=not evidence.may_be_custom,
+        is_only_text=not (run_evidence.project or run_evidence.run or run_evidence.directory),
+        may_be_stale=report.may_be_stale,
+        is_repaired=any(repair.proves_change and repair.ts >= run_evidence.began_at for repair in report.repairs),
+    )

@@ -1,12 +1,12 @@
 """Checks a file against the evidence of its run, finds the causes of a failure, and saves the verdict.
 
-Every command that gives a verdict on a run gets it from `check_run`.
+Every command that gives a result calls `check_run`, and all but `chaos` then call `conclude_run`.
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Literal, NamedTuple
@@ -31,14 +31,14 @@ from votesync_cli.evidence.reading.evidence import (
 from votesync_cli.evidence.reading.finders import find_newer_evidence, open_run_evidence
 from votesync_cli.evidence.reading.missing_file import describe_other_files
 from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.runs.verdicts import Row, RunVerdict, hash_checked_bytes, write_verdict
+from votesync_cli.evidence.runs.verdicts import RunVerdict, hash_checked_bytes, write_verdict
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.notes import Note
-from votesync_cli.operations.run_outcome import add_outcome, describe_caveat, explain_missing_file
+from votesync_cli.operations.run_outcome import Request, add_result, describe_caveat, excuse_open_round, explain_missing_file
 from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
 from votesync_cli.result import shorten_path
 from votesync_cli.verify.check import Evidence
-from votesync_cli.verify.conclusion import Outcome
+from votesync_cli.verify.conclusion import Result
 from votesync_cli.verify.edited_source import explain_failure
 from votesync_cli.verify.next_step import NextStep
 from votesync_cli.verify.normalize import normalized_file
@@ -53,7 +53,7 @@ class CheckOptions(NamedTuple):
 
     target: Path | None = None  # the file, if the user has named one
     saves: Literal["always", "if it differs", "never"] = "always"  # when the verdict is stored with the run
-    can_advise: bool = True  # commands that are suggested for a repair would work
+    request: Request = Request()
     names_old_file: bool = True  # the report says where the old file is, if the file has lost some of that
     keeps_logs: bool = False  # see `read_for_checker`
     show_progress: ProgressDisplay = lambda _: contextlib.nullcontext()
@@ -63,22 +63,21 @@ DEFAULT_OPTIONS = CheckOptions()
 
 
 class CheckedRun(NamedTuple):
-    """The `report` on the file as it is now, what it rests on, and the verdict of the run with those of earlier checks."""
+    """The `report` on the file as it is now, without its result, and what it rests on."""
 
     report: Report
     run_evidence: RunEvidence
     evidence: Evidence
-    run_verdict: RunVerdict
 
 
 def check_run(run_evidence: RunEvidence, options: CheckOptions = DEFAULT_OPTIONS) -> CheckedRun:
-    """Read the evidence, check the file, find the causes if it fails, and save the verdict. Raises: VotesyncError, OSError."""
+    """Read the evidence, check the file, and find the causes if it fails. Raises: VotesyncError, OSError."""
     report, evidence = _check_and_explain(run_evidence, options)
     if report.failed and (newer := find_newer_evidence(run_evidence, options.target)):
         # The nodes may have repaired the file meanwhile, so that the check has seen parts of both versions.
         run_evidence = newer
         report, evidence = _check_and_explain(run_evidence, options)
-    return CheckedRun(report, run_evidence, evidence, record_verdict(run_evidence, "verify", report.to_json(), options))
+    return CheckedRun(report, run_evidence, evidence)
 
 
 def verify_run(
@@ -86,42 +85,38 @@ def verify_run(
     subject: EvidenceSource,
     overrides: EvidenceOverrides = NO_OVERRIDES,
     options: CheckOptions = DEFAULT_OPTIONS,
-    *,
-    is_about_run: bool = False,
 ) -> Report:
-    """Return the report that `verify` prints. Raises: VotesyncError, OSError.
-
-    With `is_about_run`, the user has named a run, so the report includes the failures that earlier checks of it have found.
-    Otherwise it is about the file as it is now, and only a note mentions them.
-    """
+    """Return the report that `verify` prints. Raises: VotesyncError, OSError."""
     hosts = check_hosts_file(global_options, subject) if isinstance(subject, ComposeProject) else HostsFile()
     with open_run_evidence(global_options, subject, overrides, options.target, ROUND_END_WAIT_SECONDS) as found:
         checked = check_run(found, options)
-    report, run_evidence, _, run_verdict = checked
-    may_be_stale = hosts.check_copy(run_evidence.size) if options.target is None else hosts.is_copy_unconfirmed
-    checked = checked._replace(report=replace(report, may_be_stale=may_be_stale))
-    report = conclude_run(checked, options, is_about_run=is_about_run)
-    if report.outcome == Outcome.MISTAKE and not report.failed:  # only `chaos` has seen it, in the run that wrote this file
-        return add_earlier_failures(report, run_verdict)
-    if run_evidence.run is not None and run_verdict.word == "FAIL" and not report.failed:
-        command = format_command(f"verify --run {run_evidence.run.name}")
-        note = f"The verdict of the run is still FAIL, because an earlier check knew more: see {command}."
-        report = add_notes(report, Note(note))
-    return report
+    may_be_stale = hosts.check_copy(checked.run_evidence.size) if options.target is None else hosts.is_copy_unconfirmed
+    return conclude_run(checked._replace(report=replace(checked.report, may_be_stale=may_be_stale)), options)
 
 
-def conclude_run(checked: CheckedRun, options: CheckOptions, *, is_about_run: bool) -> Report:
-    """Return the report with its outcome, and keep the conclusion with the run. See `verify_run`. Raises: OSError."""
-    report, run_evidence, evidence, verdict = checked
+def conclude_run(checked: CheckedRun, options: CheckOptions) -> Report:
+    """Return the report with its result, and keep the result of the whole run with that run. Raises: OSError."""
+    report, run_evidence, evidence = checked
+    request = options.request
+    verdict = merge_rules(run_evidence, report)
+    recalled = verdict if run_evidence.run or run_evidence.directory else run_evidence.read_verdict_of_services()
+    about_run = request._replace(is_about_run=True)
     whole = add_earlier_failures(report, verdict)
-    report = add_outcome(whole if is_about_run else report, run_evidence, evidence, can_advise=options.can_advise)
-    # A start that has failed is no part of the run, and a check of the file alone may know less than earlier ones.
-    if report.conclusion and not report.failed_start and report.failed == whole.failed:
-        facts = report.outcome_fields["facts"]
-        if facts["chaos"]:
-            verdict = replace(verdict, state_after_chaos=facts["state"])
-        _save_verdict(run_evidence, verdict.with_conclusion(report.conclusion.to_json(), store.now()), options)
-    return report
+    shown = add_result(whole if request.is_about_run else report, run_evidence, evidence, request, recalled)
+    if shown.failed_start or run_evidence.run is None:  # a start that has failed is no part of the run
+        return shown
+    stored = shown
+    if request.is_strict or whole.failed != report.failed or verdict.observations:
+        stored = add_result(whole, run_evidence, evidence, about_run._replace(is_strict=False), verdict)
+    if request.expected_messages and stored.conclusion.result is Result.PASS:
+        verdict = replace(verdict, expected_messages=request.expected_messages)
+    save_verdict(run_evidence, verdict.with_conclusion(stored.conclusion, "verify", store.now()), options)
+    if stored.conclusion.result is Result.FAIL and shown.conclusion.result is not Result.FAIL:
+        command = format_command(f"verify --run {run_evidence.run.name}")
+        return add_notes(
+            shown, Note(f"The result of the run is still FAIL, because an earlier check knew more: see {command}.")
+        )
+    return shown
 
 
 def _check_and_explain(run_evidence: RunEvidence, options: CheckOptions) -> tuple[Report, Evidence]:
@@ -129,7 +124,7 @@ def _check_and_explain(run_evidence: RunEvidence, options: CheckOptions) -> tupl
     if not (project or run_evidence.directory):
         run_evidence.require_file()
     evidence = read_for_checker(run_evidence, keep_logs=options.keeps_logs)
-    evidence = replace(evidence, is_project=evidence.is_project and options.can_advise)
+    evidence = replace(evidence, is_project=evidence.is_project and options.request.can_advise)
     with open_checked_text(run_evidence, options) as (text, differences):
         if differences:
             note = f"This copy has {' and '.join(differences)}; only its text is checked."
@@ -138,7 +133,7 @@ def _check_and_explain(run_evidence: RunEvidence, options: CheckOptions) -> tupl
             try:
                 report, evidence = check_with_own_votes(text, evidence, progress)
             except Inconclusive as error:  # the nodes may hang before they have written anything
-                raise explain_missing_file(error, text, evidence) from error
+                raise explain_missing_file(error, text, evidence, options.request) from error
         report = replace(report, file=str(run_evidence.file), failed_start=describe_failed_start(run_evidence))
         if report.failed and (text.file.is_file() or not text.file.exists()):  # a pipe cannot be read again
             edits = find_source_edits(_find_source_dir(run_evidence))
@@ -150,17 +145,24 @@ def _check_and_explain(run_evidence: RunEvidence, options: CheckOptions) -> tupl
 def _add_advice(report: Report, run_evidence: RunEvidence, options: CheckOptions) -> Report:
     """Return the report with what the project and its runs add to the check of the file."""
     project = run_evidence.project
-    if project and options.can_advise and options.target is None and report.failed and report.size and not report.blocks:
+    if (
+        project
+        and options.request.can_advise
+        and options.target is None
+        and report.failed
+        and report.size
+        and not report.blocks
+    ):
         report = replace(report, advice=report.advice or _advise_on_own_format(project))
     if report.is_empty and options.target is None and project and (others := describe_other_files(project)):
         report = add_notes(report, Note(others, is_about_run=True, advice=others))
     elif report.is_empty and project and project.declared_file and (origin := advise_on_shell_value()):
         report = add_notes(report, Note(origin, is_about_run=True))
-    if report.failed and not options.can_advise:
+    if report.failed and not options.request.can_advise:
         report = add_notes(report, Note("For advice on a repair, repeat this in the project's directory."))
     losses = describe_lost_beginning(run_evidence) if options.names_old_file else []
     lost = [Note(sentence, is_about_run=True) for sentence in losses]
-    caveat = describe_caveat(report, run_evidence, can_advise=options.can_advise)
+    caveat = describe_caveat(report, run_evidence, can_advise=options.request.can_advise)
     return replace(add_notes(report, *lost), caveat=caveat)
 
 
@@ -205,25 +207,20 @@ def list_private_directories(run_evidence: RunEvidence) -> list[Path]:
     return directories
 
 
-def record_verdict(
-    run_evidence: RunEvidence, command: str, rows: Iterable[Row], options: CheckOptions = DEFAULT_OPTIONS
-) -> RunVerdict:
-    """Return the verdict of the run after a check by `verify` or `chaos`, which prints these rows with --json."""
+def merge_rules(run_evidence: RunEvidence, report: Report) -> RunVerdict:
+    """Return the verdict of the run with the rules of one more check. An open round is left to each check's own result."""
     if run_evidence.run is None and run_evidence.directory is None:
         return RunVerdict()
-    sha256 = hash_checked_bytes(run_evidence.file, run_evidence.size)
-    verdict = run_evidence.read_verdict().with_check(command, rows, store.now(), sha256)
-    _save_verdict(run_evidence, verdict, options)
-    return verdict
+    if not run_evidence.node_kind.is_built_in:
+        report = excuse_open_round(report)
+    return run_evidence.read_verdict().with_rules(report.to_json(), hash_checked_bytes(run_evidence.file, run_evidence.size))
 
 
-def _save_verdict(run_evidence: RunEvidence, verdict: RunVerdict, options: CheckOptions) -> None:
+def save_verdict(run_evidence: RunEvidence, verdict: RunVerdict, options: CheckOptions = DEFAULT_OPTIONS) -> None:
     """Store the verdict with the run, unless it rests on other evidence than the run's, or the run is an archive."""
     run = run_evidence.run
     if run is None or options.saves == "never" or run_evidence.overrides != NO_OVERRIDES or not StatePaths.around_run(run.path):
         return
-    stored = run_evidence.read_verdict()
-    differs = (stored.word, stored.conclusion.get("word")) != (verdict.word, verdict.conclusion.get("word"))
-    if options.saves == "always" or (stored.word and differs):
+    if options.saves == "always" or run_evidence.read_verdict().result not in (None, verdict.result):
         with store.warn_on_failure("the verdict is not recorded"):
             write_verdict(run.path, verdict, list_private_directories(run_evidence))

@@ -1,10 +1,10 @@
-"""The five questions about a run of the user's nodes, the form of their answers, and the table that every display shows."""
+"""The five questions about a run, the findings that answer them, and the table that every display shows."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from enum import StrEnum
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from votesync_cli.result import Table
 
@@ -18,36 +18,24 @@ class Question(StrEnum):
     ORDER = "earliest_first"
     FORMAT = "format"
 
-    @property
-    def decides(self) -> bool:
-        """Whether its answer decides the outcome of a run. Otherwise it is only shown."""
-        return _DECLARATIONS[self].decides
 
-    @property
-    def subject(self) -> str:
-        """What it tests, as the object of a sentence."""
-        return _DECLARATIONS[self].subject
-
-
-class _Declaration(NamedTuple):
-    title: str
-    subject: str
-    decides: bool
-
-
-_DECLARATIONS = {
-    Question.RUNS: _Declaration("Starts and runs?", "whether the nodes finish", decides=True),
-    Question.MESSAGES: _Declaration("Every message, once?", "the messages", decides=True),
-    Question.WRITERS: _Declaration("One writer at a time?", "the writers", decides=True),
-    Question.ORDER: _Declaration("Earliest time first?", "the order", decides=True),
-    Question.FORMAT: _Declaration("Assignment's format?", "the format", decides=False),
+TITLES = {
+    Question.RUNS: "Starts and runs?",
+    Question.MESSAGES: "Every message, once?",
+    Question.WRITERS: "One writer at a time?",
+    Question.ORDER: "Earliest time first?",
+    Question.FORMAT: "Assignment's format?",
 }
-TITLES = {question: declaration.title for question, declaration in _DECLARATIONS.items()}
-FORMAT_QUESTIONS = (Question.MESSAGES, Question.ORDER, Question.FORMAT)  # only the assignment's format can give them a "yes"
+# A rule that is not listed is about the messages.
+_QUESTION_OF_RULE = {
+    "framing": Question.FORMAT,
+    "one-writer": Question.WRITERS,
+    **dict.fromkeys(("order", "session-order", "real-time", "majority"), Question.ORDER),
+}
 
 
 class Reply(StrEnum):
-    """The worst comes first. The values appear in JSON, so they never change."""
+    """The worst comes first. NO is proven, and PROBABLY_NOT is a doubt. The values appear in JSON, so they never change."""
 
     NO = "no"
     PROBABLY_NOT = "probably not"
@@ -58,6 +46,81 @@ class Reply(StrEnum):
 FAILURES = (Reply.NO, Reply.PROBABLY_NOT)
 
 
+class Code(StrEnum):
+    """What was found. Of the findings with one reply, the first in this list is the reason. The values never change."""
+
+    # These are proven.
+    FAILED_START = "failed-start"
+    CRASH = "crash"
+    TWO_WRITERS = "two-writers"
+    LOST_UPDATE = "lost-update"
+    BROKEN_RULE = "broken-rule"
+    HANG = "hang"
+    MISSING_MESSAGES = "missing-messages"
+    OTHER_FORMAT = "other-format"
+    # These are doubts.
+    REPEATED_CLIENTS = "repeated-clients"
+    POSSIBLE_TWO_WRITERS = "possible-two-writers"
+    TRACEBACK = "traceback"
+    RESTART = "restart"
+    CANNOT_WRITE = "cannot-write"
+    POSSIBLE_HANG = "possible-hang"
+    POSSIBLE_LOSS = "possible-loss"
+    EXTRA_MESSAGES = "extra-messages"
+    STALE_COPY = "stale-copy"
+    # These say why a question was not tested.
+    OLD_CODE = "old-code"
+    STOPPED = "stopped"
+    STILL_RUNNING = "still-running"
+    UNANSWERED = "unanswered"
+    EMPTY_FILE = "empty-file"
+    TOO_LITTLE_LOAD = "too-little-load"
+    DONE_OR_HANGS = "done-or-hangs"
+    REPAIRED = "repaired"
+    OWN_FORMAT = "own-format"
+    NO_EVIDENCE = "no-evidence"
+    # This is the code of every "yes".
+    PASSED = "passed"
+
+    @property
+    def reply(self) -> Reply:
+        """The answer that a finding with this code gives."""
+        codes = list(Code)
+        firsts = {Reply.YES: Code.PASSED, Reply.NOT_TESTED: Code.OLD_CODE, Reply.PROBABLY_NOT: Code.REPEATED_CLIENTS}
+        return next((reply for reply, first in firsts.items() if codes.index(self) >= codes.index(first)), Reply.NO)
+
+
+class Finding(NamedTuple):
+    """One answer to a question. `text` is a clause with the facts, and `lines` are the labelled lines that show them."""
+
+    question: Question
+    answer: Reply
+    code: Code
+    text: str
+    lines: tuple[tuple[str, str], ...] = ()
+
+    @classmethod
+    def of(cls, question: Question, code: Code, text: str, lines: Iterable[tuple[str, str]] = ()) -> Finding:
+        """Return a finding with the answer that its code gives."""
+        return cls(question, code.reply, code, text, tuple(lines))
+
+    @classmethod
+    def of_broken_rule(cls, rule: str, text: str) -> Finding:
+        """Return the finding for a rule that is broken."""
+        return cls.of(_QUESTION_OF_RULE.get(rule, Question.MESSAGES), Code.BROKEN_RULE, text)
+
+    def to_json(self) -> dict[str, Any]:
+        """Return its object in the field `findings` of `--json`."""
+        row = {"question": self.question.value, "answer": self.answer.value, "code": self.code.value, "text": self.text}
+        return {**row, "lines": list(map(list, self.lines))} if self.lines else row
+
+    @classmethod
+    def from_json(cls, row: Mapping[str, Any]) -> Finding:
+        """Read the result of `to_json`. Raises: KeyError, TypeError or ValueError if it is damaged."""
+        lines = [(str(label), str(line)) for label, line in row["lines"]] if "lines" in row else []
+        return cls.of(Question(row["question"]), Code(row["code"]), str(row["text"]), lines)
+
+
 class Answer(NamedTuple):
     """The `evidence` is a clause with the facts that support the answer, or with the step that would test the question."""
 
@@ -65,21 +128,15 @@ class Answer(NamedTuple):
     answer: Reply
     evidence: str
 
-    @property
-    def is_failure(self) -> bool:
-        """Whether it counts against the run."""
-        return self.question.decides and self.answer in FAILURES
-
 
 def read_answers(rows: Iterable[Mapping[str, str]]) -> list[Answer]:
     """Return the answers in the field `answers` of `--json`."""
     return [Answer(Question(row["question"]), Reply(row["answer"]), str(row["evidence"])) for row in rows]
 
 
-def build_answer_table(answers: Sequence[Answer], own_format: str = "") -> Table:
-    """Return a row for each answer. With the clause `own_format`, the questions that need the assignment's share the last."""
-    separate = [each for each in answers if not (own_format and each.question in FORMAT_QUESTIONS)]
-    rows = [(TITLES[each.question], each.answer.value, each.evidence) for each in separate]
-    if own_format:
-        rows.append((TITLES[Question.FORMAT], Reply.NOT_TESTED.value, f"{own_format}, so no messages are counted or sorted"))
-    return Table(("question", "answer", "evidence"), tuple(rows))
+def build_answer_table(answers: Sequence[Answer], findings: Sequence[Finding] = ()) -> Table:
+    """Return a row for each answer. The questions that a file in the user's own format leaves open share the last row."""
+    own_row = {finding.question for finding in findings if finding.code is not Code.OWN_FORMAT} | {Question.FORMAT}
+    shown = [each for each in answers if each.question in own_row or not findings]
+    rows = tuple((TITLES[each.question], each.answer.value, each.evidence) for each in shown)
+    return Table(("question", "answer", "evidence"), rows)

@@ -1,58 +1,35 @@
-"""What a run of the user's nodes has shown. `outcome` decides it, the run keeps it, and displays only format it."""
+"""Turns findings into the one result of a check, which is also its exit code (docs/reference/exit-codes.md). Does no I/O."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import Any, NamedTuple
 
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.result import PagePart, Quote, Table
-from votesync_cli.verify.answers import FAILURES, Answer, Question, Reply, read_answers
+from votesync_cli.verify.answers import FAILURES, Answer, Code, Finding, Question, Reply, read_answers
+from votesync_cli.verify.next_step import show_next_step
 
 
-class Outcome(StrEnum):
-    """The values of `Report.outcome`. They appear in JSON, so they never change."""
+class Result(StrEnum):
+    """How a check ends. The values appear in JSON as `verdict`."""
 
-    NOT_TESTED = "not-tested"
-    MISTAKE = "mistake"
-    NOT_FINISHED = "not-finished"
-    POSSIBLE_MISTAKE = "possible-mistake"
-    ORDER_NOT_TESTED = "order-not-tested"
-    NO_MISTAKE = "no-mistake"
-
-
-PASSES = (Outcome.NO_MISTAKE, Outcome.ORDER_NOT_TESTED)
-
-
-class Word(StrEnum):
-    """What every display calls a run. Only PASS gets a tick, and only FAIL a cross."""
-
-    FAIL = "FAIL"
-    POSSIBLE_MISTAKE = "POSSIBLE MISTAKE"
-    UNFINISHED = "UNFINISHED"
-    NOT_TESTED = "NOT TESTED"
-    DONE_OR_HANGS = "DONE OR HANGS"
-    OTHER_FORMAT = "OTHER FORMAT"
-    ORDER_NOT_TESTED = "ORDER NOT TESTED"
-    PARTLY_TESTED = "PARTLY TESTED"
     PASS = "PASS"
+    FAIL = "FAIL"
+    INCONCLUSIVE = "INCONCLUSIVE"
+
+    @property
+    def exit_code(self) -> int:
+        """0 for PASS, 1 for FAIL and 3 for INCONCLUSIVE."""
+        return {Result.PASS: 0, Result.FAIL: 1, Result.INCONCLUSIVE: 3}[self]
 
 
-_WORD_OF_OUTCOME = {
-    Outcome.NOT_TESTED: Word.NOT_TESTED,
-    Outcome.MISTAKE: Word.FAIL,
-    Outcome.NOT_FINISHED: Word.UNFINISHED,
-    Outcome.POSSIBLE_MISTAKE: Word.POSSIBLE_MISTAKE,
-    Outcome.ORDER_NOT_TESTED: Word.ORDER_NOT_TESTED,
-}
-
-
-class Reason(NamedTuple):
-    """An outcome, and a clause with the facts that support it."""
-
-    outcome: Outcome
-    text: str
+# The questions for which a check needs a "yes".
+NEEDS_MESSAGES = (Question.RUNS, Question.MESSAGES)  # `verify` and `chaos`
+NEEDS_ONE_WRITER = (Question.RUNS, Question.WRITERS)  # the slow test, and a file in the user's own format
+NEEDS_FORMAT = (Question.FORMAT,)  # a file outside a project
+NEEDS_EVERYTHING = tuple(Question)  # --strict
 
 
 class NodeRow(NamedTuple):
@@ -65,70 +42,91 @@ class NodeRow(NamedTuple):
 
 
 class Conclusion(NamedTuple):
-    """What a run has shown. The `evidence` has the worst reason first. The `sentence` is the `heading` with its reasons."""
+    """What a check has shown. A run keeps it, and displays only format it.
 
-    outcome: Outcome
-    sentence: str
-    evidence: Sequence[Reason]
-    heading: str
+    Attributes:
+        result: PASS, FAIL or INCONCLUSIVE.
+        reason: The code of the finding that has decided, or `passed`.
+        clause: The reason in words, or what a PASS rests on.
+        answers: The answer to each question.
+        findings: All findings, the most important first.
+        next_step: A sentence, followed by commands on indented lines. It may be empty.
+        idle_nodes: The nodes that still run, if the file has stopped growing and may not be whole.
+    """
+
+    result: Result
+    reason: Code
+    clause: str
     answers: Sequence[Answer]
-    word: Word
-    idle_nodes: Sequence[NodeRow] = ()  # if the file has stopped while they run, and may not be whole
-    own_format: str = ""  # a clause about the file, if its format is the only reason why the `FORMAT_QUESTIONS` are not tested
+    findings: Sequence[Finding] = ()
+    next_step: str = ""
+    idle_nodes: Sequence[NodeRow] = ()
 
     @property
-    def summary(self) -> str:
-        """The heading with the one reason that matters most, for a display that has room for only a line."""
-        reasons = [each.evidence for each in self.answers if each.is_failure]
-        if self.outcome not in PASSES or self.word is Word.ORDER_NOT_TESTED:
-            reasons += [each.text for each in self.evidence]
-        elif self.word in (Word.PARTLY_TESTED, Word.DONE_OR_HANGS):
-            reasons += [each.evidence for each in self.answers if each.question is Question.MESSAGES]
-        return f"{self.heading}: {reasons[0]}." if reasons else f"{self.heading}."
+    def sentence(self) -> str:
+        """The result and its reason, in the words of every display."""
+        return f"{self.result}: {self.clause}."
+
+    @property
+    def page(self) -> tuple[PagePart, ...]:
+        """The last lines of a command: the result, its reason and the next step."""
+        return self.sentence, *show_next_step(self.next_step)
 
     def to_json(self) -> dict[str, Any]:
         """Return its fields in the last row of `--json`, and in the record of a run."""
         return {
-            "word": self.word.value,
-            "outcome": self.outcome.value,
-            "outcome_sentence": self.sentence,
-            "heading": self.heading,
+            "verdict": self.result.value,
+            "reason": self.reason.value,
+            "sentence": self.sentence,
+            "next_step": str(self.next_step),
             "answers": [{name: str(value) for name, value in answer._asdict().items()} for answer in self.answers],
-            "evidence": [{"kind": reason.outcome.value, "text": reason.text} for reason in self.evidence],
+            "findings": [finding.to_json() for finding in self.findings],
             "idle_nodes": [node._asdict() for node in self.idle_nodes],
-            "own_format": self.own_format,
         }
 
 
-def choose_word(outcome: Outcome, answers: Sequence[Answer], *, may_hang: bool = False) -> Word:
-    """Return the word for a run. PASS needs a "yes" for the messages or for the writers, and no failure of any kind."""
-    replies = {each.question: each.answer for each in answers}
-    if failures := {each.answer for each in answers if each.is_failure}:
-        if Reply.NO in failures and outcome is not Outcome.NOT_TESTED:  # the code has not run, if its start has failed
-            return Word.FAIL
-        return Word.POSSIBLE_MISTAKE if outcome in PASSES else _WORD_OF_OUTCOME[outcome]
-    if may_hang:
-        return Word.DONE_OR_HANGS
-    if outcome in PASSES and any(reply in FAILURES for reply in replies.values()):
-        return Word.OTHER_FORMAT
-    if outcome is not Outcome.NO_MISTAKE:
-        return _WORD_OF_OUTCOME[outcome]
-    return Word.PASS if Reply.YES in (replies.get(Question.MESSAGES), replies.get(Question.WRITERS)) else Word.PARTLY_TESTED
+def decide(findings: Iterable[Finding], needs: Collection[Question]) -> Conclusion:
+    """Return the result of a check that `needs` a "yes" for these questions. A question without findings is not tested."""
+    found = list(dict.fromkeys(findings))
+    asked = {finding.question for finding in found}
+    found += [Finding(each, Reply.NOT_TESTED, Code.NO_EVIDENCE, "nothing shows it") for each in Question if each not in asked]
+    found.sort(key=lambda finding: (list(Reply).index(finding.answer), list(Code).index(finding.code)))
+    answers = [_choose_answer(question, found) for question in Question]
+    for finding in found:
+        if finding.answer in FAILURES or (finding.answer is Reply.NOT_TESTED and finding.question in needs):
+            result = Result.FAIL if finding.answer is Reply.NO else Result.INCONCLUSIVE
+            same = (each for each in found if each.code is finding.code and each.answer is finding.answer)
+            deciding = [each for each in same if each.answer in FAILURES or each.question in needs]
+            return Conclusion(result, finding.code, _join_texts(deciding), answers, found)
+    clause = _join_texts(finding for finding in found if finding.question in needs)
+    return Conclusion(Result.PASS, Code.PASSED, clause, answers, found)
+
+
+def _choose_answer(question: Question, ordered: Sequence[Finding]) -> Answer:
+    """Return the worst reply to a question, with the evidence for that reply."""
+    own = [finding for finding in ordered if finding.question is question]
+    return Answer(question, own[0].answer, _join_texts(finding for finding in own if finding.answer is own[0].answer))
+
+
+def _join_texts(findings: Iterable[Finding]) -> str:
+    return "; ".join(dict.fromkeys(finding.text for finding in findings))
 
 
 def read_conclusion(fields: Mapping[str, Any]) -> Conclusion | None:
-    """Read the result of `to_json`; None if it is missing or damaged. Without a `word`, the answers decide that."""
-    if "answers" not in fields:
+    """Read the result of `Conclusion.to_json`. Return None if the fields are missing or damaged."""
+    if "reason" not in fields:
         return None
     with suppress_and_log(KeyError, TypeError, ValueError):
-        outcome = Outcome(fields["outcome"])
-        answers = read_answers(fields["answers"])
-        word = Word(fields["word"]) if "word" in fields else choose_word(outcome, answers)
-        evidence = [Reason(Outcome(row["kind"]), str(row["text"])) for row in fields["evidence"]]
-        nodes = [NodeRow(**row) for row in fields.get("idle_nodes", ())]
-        sentence = str(fields["outcome_sentence"])
-        own_format = str(fields.get("own_format", ""))
-        return Conclusion(outcome, sentence, evidence, str(fields["heading"]), answers, word, nodes, own_format)
+        result = Result(fields["verdict"])
+        return Conclusion(
+            result,
+            Code(fields["reason"]),
+            str(fields["sentence"]).removeprefix(f"{result}: ").removesuffix("."),
+            read_answers(fields["answers"]),
+            [Finding.from_json(row) for row in fields["findings"]],
+            str(fields["next_step"]),
+            [NodeRow(**row) for row in fields["idle_nodes"]],
+        )
     return None
 
 

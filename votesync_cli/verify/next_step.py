@@ -6,7 +6,7 @@ from votesync_cli.result import FileContent, PagePart
 
 
 class NextStep(str):
-    """A sentence and its commands. It is also the text of both, which stderr and the report show in one piece."""
+    """A sentence and its commands. It is also the text of both, as JSON has it."""
 
     page: tuple[PagePart, ...]
 
@@ -19,7 +19,7 @@ class NextStep(str):
 
 
 def show_next_step(text: str) -> tuple[PagePart, ...]:
-    """Return the parts of a page for this advice, which may be empty, or plain text with indented commands."""
+    """Return the parts of a page for this advice, which may be empty, or the stored text of a `NextStep`."""
     if isinstance(text, NextStep):
         return text.page
     return tuple(FileContent(line) if line.startswith("  ") else line for line in text.splitlines())

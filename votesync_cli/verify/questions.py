@@ -1,4 +1,4 @@
-"""Answers the five questions about a run of the user's nodes, each on its own. Does no I/O, and changes no verdict.
+"""Finds the answers to the five questions about a run of the user's nodes, each on its own. Does no I/O.
 
 A `check_…` function yields all that the facts say on its question, and ends with what it answers if nothing is wrong.
 The worst reply is the answer. Jepsen composes its checkers in the same way.
@@ -6,125 +6,96 @@ The worst reply is the answer. Jepsen composes its checkers in the same way.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from enum import IntEnum, auto
-from typing import NamedTuple
+from collections.abc import Iterator
+from functools import partial
 
 from votesync_cli.result import plural
-from votesync_cli.verify.answers import Question, Reply
+from votesync_cli.verify.answers import Code, Finding, Question
 from votesync_cli.verify.findings import join_names
 from votesync_cli.verify.run_facts import STILL_WRITING, ChaosFacts, FileFacts, IdleNode, RunFacts
 
 _HARMLESS_OPENS = "That is correct only if your nodes open the file before their turn, or lock it with flock"
-_HARMLESS_WRITES = "That is correct only if your nodes may write to this file outside their turn"
-_OUTDATED_READ = "The nodes compute each write from what they have read, so they have to read within their turn"
-_LOCK_ADVICE = "To test a lock, print `ENTER <Unix time>` before each write, and `LEAVE <Unix time>` after it"
 _ONE_PERMISSION = "by what the nodes printed, only one had the permission at a time"
 _NOTHING_WRITTEN = "the nodes have written nothing to the file"
-# A rule that is not listed is about the messages.
-_QUESTION_OF_RULE = {
-    "chaos": Question.RUNS,
-    "one-writer": Question.WRITERS,
-    **dict.fromkeys(("order", "session-order", "real-time", "majority"), Question.ORDER),
-}
-
-
-class Severity(IntEnum):
-    """What a finding means for the whole run. The first one that occurs decides the outcome."""
-
-    OLD_CODE = auto()  # the current code has written none of the file
-    MISTAKE = auto()
-    UNFINISHED = auto()
-    IDLE = auto()  # nothing is written any more, but the clients may be done
-    EMPTY_FILE = auto()
-    SIGN = auto()  # of a mistake that no rule can prove
-    DOUBT = auto()  # the faults prove too little, whatever the file has
-    UNTESTED_ORDER = auto()
-    TOO_FEW_MESSAGES = auto()  # for a verdict under faults
-    IDLE_AFTER_FAULTS = auto()
-    NONE = auto()
-
-
-class Finding(NamedTuple):
-    """A reply to a question, and a clause with the facts that support it."""
-
-    reply: Reply
-    text: str
-    severity: Severity = Severity.NONE
-
 
 Findings = Iterator[Finding]
+on_run = partial(Finding.of, Question.RUNS)
+on_messages = partial(Finding.of, Question.MESSAGES)
+on_writers = partial(Finding.of, Question.WRITERS)
+on_order = partial(Finding.of, Question.ORDER)
+on_format = partial(Finding.of, Question.FORMAT)
 
 
-def list_findings(question: Question, facts: RunFacts) -> list[Finding]:
-    """Return all that the facts say on a question. There is at least one finding."""
-    if facts.untested_code and not (facts.chaos and facts.chaos.failures):
-        if question is not Question.RUNS:
-            return [Finding(Reply.NOT_TESTED, "the current code has written none of the file")]
-        reply = Reply.NO if facts.has_failed_start else Reply.NOT_TESTED
-        return [Finding(reply, facts.untested_code.removesuffix("."), Severity.OLD_CODE)]
-    broken_rules = [
-        Finding(Reply.NO, clause, Severity.MISTAKE)
-        for rule, clause in facts.file.broken_rules.items()
-        if _QUESTION_OF_RULE.get(rule, Question.MESSAGES) is question
-    ]
-    return [*broken_rules, *_CHECKS[question](facts)]
+def check_users_nodes(facts: RunFacts) -> Findings:
+    """Yield the findings on all questions, except for broken rules and failed services, which any nodes can have."""
+    if not facts.untested_code:
+        for check in check_running, check_messages, check_writers, check_order, check_format:
+            yield from check(facts)
+        return
+    yield on_run(Code.FAILED_START if facts.has_failed_start else Code.OLD_CODE, _make_clause(facts.untested_code))
+    for on_question in on_messages, on_writers, on_order, on_format:
+        yield on_question(Code.NO_EVIDENCE, "the current code has written none of the file")
+    yield from (on_format(Code.OTHER_FORMAT, difference) for difference in facts.file.format_differences)
 
 
 # --- Does it start, and keep running? ---
 
 
 def check_running(facts: RunFacts) -> Findings:
-    """Yield the crashes, the errors, and why the run has not finished."""
+    """Yield the errors, and why the run has not finished."""
     state = facts.state
     chaos = facts.chaos
-    if chaos:
-        failures = [failure for failure in chaos.failures if failure != chaos.proven_writers]
-        yield from (Finding(Reply.NO, failure, Severity.MISTAKE) for failure in failures)
-        yield from _check_end_of_chaos(facts, chaos)
-    else:
-        yield from _check_calm_end(facts)
-    yield from (Finding(Reply.PROBABLY_NOT, problem, Severity.SIGN) for problem in _list_errors(facts))
-    for problem in state.late_problems:
-        yield Finding(
-            Reply.NOT_TESTED, f"{problem} since the test. That is a mistake unless a stop of another service caused it"
-        )
-    # The error may be older than the test, or a node's way to wait for its peers. So it leaves the exit code alone.
-    if state.restart_errors and chaos:
-        yield from (Finding(Reply.NOT_TESTED, error) for error in state.restart_errors)
-    elif state.restart_errors:
-        yield from (Finding(Reply.PROBABLY_NOT, error, Severity.SIGN) for error in state.restart_errors)
-    elif doubtful := _find_doubtful_error(facts):
-        text = f"{doubtful.name} printed a traceback ({doubtful.error_lines[-1]}). The file has grown since"
-        yield Finding(Reply.NOT_TESTED, f"{text}, but it is not known whether {doubtful.name} still wrote, or had died")
-    elif state.finished_clients and not state.running_clients and _may_have_given_up(facts):
-        text = f"{plural(len(state.finished_clients), 'client')} finished, but may have given up on nodes that hang"
-        yield Finding(Reply.NOT_TESTED, f"{text}. Check what the nodes printed last")
-    elif chaos and chaos.tested:
-        yield Finding(Reply.YES, f"the nodes still wrote after {plural(chaos.tested, chaos.noun)}")
-    elif state.have_nodes_finished:
-        yield Finding(Reply.YES, "all nodes finished with exit code 0")
-    elif state.finished_clients and not state.running_clients:
-        yield Finding(Reply.YES, f"{plural(len(state.finished_clients), 'client')} finished")
-    elif facts.expected_messages and _has_all_messages(facts):
-        yield Finding(Reply.YES, "nothing has crashed")
-    elif facts.file.has_own_format:
-        yield Finding(Reply.NOT_TESTED, "nothing shows that the nodes are done")
-    else:
-        yield Finding(Reply.NOT_TESTED, "it is not known whether any client has finished")
+    findings = list(_check_end_of_chaos(facts, chaos) if chaos else _check_calm_end(facts))
+    if not findings and (may_hang(facts) or (state.idle_nodes and may_lack_messages(facts))):
+        findings.append(_describe_idle_run(facts))
+    yield from findings
+    yield from _check_tracebacks(facts)
+    if chaos and not chaos.delays_writes and (shortage := _describe_shortage(facts, chaos)):
+        yield on_run(Code.TOO_LITTLE_LOAD, shortage)
+    if not findings:
+        yield _describe_end(facts)
 
 
-def _list_errors(facts: RunFacts) -> Sequence[str]:
-    """Return a clause for each kind of error of a service, except for the crashes that `_check_calm_end` names."""
+def _describe_end(facts: RunFacts) -> Finding:
+    """Return what shows that the nodes have not stopped before their time, or that nothing does."""
     state = facts.state
-    if state.crashed:
-        return (state.problems or [f"{join_names(state.crashed)} crashed"]) if facts.chaos else ()
-    errors = {node.name: node.error_lines[-1] for node in state.idle_nodes if has_stopped_after_error(node, facts)}
-    if not errors:
-        return state.problems
-    verb = "have" if len(errors) > 1 else "has"
-    text = f"{join_names(list(errors))} printed a traceback, and {verb} not written since ({next(iter(errors.values()))})"
-    return [*state.problems, text]
+    chaos = facts.chaos
+    have_clients_finished = state.finished_clients and not state.running_clients
+    if have_clients_finished and _may_have_given_up(facts):
+        text = f"{plural(len(state.finished_clients), 'client')} finished, but may have given up on nodes that hang"
+        return on_run(Code.DONE_OR_HANGS, f"{text}. Check what the nodes printed last")
+    if chaos and chaos.tested:
+        return on_run(Code.PASSED, f"the nodes still wrote after {plural(chaos.tested, chaos.noun)}")
+    if state.have_nodes_finished:
+        return on_run(Code.PASSED, "all nodes finished with exit code 0")
+    if have_clients_finished:
+        return on_run(Code.PASSED, f"{plural(len(state.finished_clients), 'client')} finished")
+    if has_all_messages(facts):
+        return on_run(Code.PASSED, f"the nodes wrote {describe_count(facts)}, and nothing has crashed")
+    if facts.file.has_own_format:
+        return on_run(Code.NO_EVIDENCE, "nothing shows that the nodes are done")
+    return on_run(Code.NO_EVIDENCE, "it is not known whether any client has finished")
+
+
+def _describe_idle_run(facts: RunFacts) -> Finding:
+    """Return the finding for nodes that run and write nothing more, which is a hang if they are known to have more to write."""
+    text = f"the nodes wrote {describe_count(facts)}, and then stopped"
+    if facts.expected_messages and facts.file.has_own_format:
+        return on_run(Code.HANG, f"the run hangs: {text}, but {facts.expected_messages:,} were expected")
+    return on_run(Code.DONE_OR_HANGS, text)
+
+
+def _check_tracebacks(facts: RunFacts) -> Findings:
+    """Yield the tracebacks of nodes that still run, if these may have ended a node's work."""
+    nodes = facts.state.idle_nodes
+    if errors := {node.name: node.error_lines[-1] for node in nodes if has_stopped_after_error(node, facts)}:
+        verb = "have" if len(errors) > 1 else "has"
+        text = f"{join_names(list(errors))} printed a traceback, and {verb} not written since ({next(iter(errors.values()))})"
+        yield on_run(Code.TRACEBACK, text)
+    elif doubtful := _find_doubtful_error(facts):
+        name = doubtful.name
+        text = f"{name} printed a traceback ({doubtful.error_lines[-1]}). The file has grown since"
+        yield on_run(Code.TRACEBACK, f"{text}, but it is not known whether {name} still wrote, or had died")
 
 
 def _find_doubtful_error(facts: RunFacts) -> IdleNode | None:
@@ -145,7 +116,7 @@ def has_stopped_after_error(node: IdleNode, facts: RunFacts) -> bool:
 def is_known_to_be_whole(facts: RunFacts) -> bool:
     """Return whether the expected number or the histories show that the nodes have nothing more to write."""
     if facts.expected_messages:
-        return _has_all_messages(facts)
+        return has_all_messages(facts)
     return facts.file.is_lossless and not (facts.state.running_clients or facts.state.unanswered)
 
 
@@ -161,41 +132,54 @@ def may_lack_messages(facts: RunFacts) -> bool:
     return not is_known_to_be_whole(facts) and (_may_have_given_up(facts) or _are_counts_uneven(facts))
 
 
-def _has_all_messages(facts: RunFacts) -> bool:
-    return facts.expected_messages is not None and facts.file.most_messages >= facts.expected_messages
+def count_written(facts: RunFacts) -> int:
+    """Return the number that `--messages` is compared with. In a file that is rewritten, the lines do not count the turns."""
+    file = facts.file
+    if file.has_own_format and facts.turns and facts.expected_messages != file.most_messages:
+        has_more_turns = file.is_binary or facts.turns > file.most_messages
+        return facts.turns if has_more_turns or facts.turns == facts.expected_messages else file.most_messages
+    return file.most_messages
+
+
+def describe_count(facts: RunFacts) -> str:
+    """Return `count_written` in words."""
+    count = count_written(facts)
+    return facts.file.content if count == facts.file.most_messages else f"the file in {plural(count, 'turn')}"
+
+
+def has_all_messages(facts: RunFacts) -> bool:
+    """Return whether the user has said how many messages there are, and the file has that many."""
+    return bool(facts.expected_messages and count_written(facts) >= facts.expected_messages)
 
 
 def _may_have_given_up(facts: RunFacts) -> bool:
     """Return whether the file is known to be too short, so that the clients' exit code does not show that the nodes went on."""
-    return facts.file.most_messages < (facts.expected_messages or 1) or _has_lost_end(facts)
+    return count_written(facts) < (facts.expected_messages or 1) or _has_lost_end(facts)
 
 
 def _check_calm_end(facts: RunFacts) -> Findings:
     """Yield each fact that keeps a run without faults from being finished."""
     state = facts.state
-    if state.crashed:
-        yield Finding(Reply.NO, f"{join_names(state.crashed)} crashed", Severity.UNFINISHED)
-    if stopped := state.stopped_clients:
-        yield Finding(
-            Reply.NOT_TESTED, f"{join_names(stopped)} {'were' if stopped[1:] else 'was'} stopped", Severity.UNFINISHED
-        )
-    has_ended_early = bool(state.crashed or stopped)
     has_stopped = state.stalled_seconds or not state.running_clients
-    if _has_all_messages(facts) and not (has_stopped and (state.unanswered or facts.file.has_open_round)):
+    if has_all_messages(facts) and not (has_stopped and (state.unanswered or facts.file.has_open_round)):
         return
+    if stopped := state.stopped_clients:
+        yield on_run(Code.STOPPED, f"{join_names(stopped)} {'were' if stopped[1:] else 'was'} stopped")
+    has_ended_early = bool(state.crashed or stopped)
     if state.stalled_seconds and (state.running_clients or state.unanswered) and not has_ended_early:
         yield _check_stall(facts)
     elif state.unanswered:
-        reply = Reply.PROBABLY_NOT if has_stopped and not has_ended_early else Reply.NOT_TESTED
-        yield Finding(reply, _count_unanswered(state.unanswered), Severity.UNFINISHED)
+        code = Code.POSSIBLE_HANG if has_stopped and not has_ended_early else Code.UNANSWERED
+        yield on_run(code, count_unanswered(state.unanswered))
     elif running := state.running_clients:
         verbs = ("was", "were") if state.is_past else ("is", "are")
-        yield Finding(Reply.NOT_TESTED, f"{join_names(running)} {verbs[len(running) > 1]} still running", Severity.UNFINISHED)
+        yield on_run(Code.STILL_RUNNING, f"{join_names(running)} {verbs[len(running) > 1]} still running")
     elif facts.file.is_partly_checked and not has_ended_early:
-        yield Finding(Reply.NOT_TESTED, "the nodes went on writing after the part that was checked", Severity.UNFINISHED)
+        yield on_run(Code.STILL_RUNNING, "the nodes went on writing after the part that was checked")
 
 
-def _count_unanswered(count: int) -> str:
+def count_unanswered(count: int) -> str:
+    """Return a clause on so many messages without an answer."""
     return f"{plural(count, 'message')} {'has' if count == 1 else 'have'} no answer"
 
 
@@ -206,10 +190,10 @@ def _check_stall(facts: RunFacts) -> Finding:
     pause = f"nothing was written for {state.stalled_seconds:,.0f}s"
     if nodes := state.stopped_nodes:  # the assignment does not require that the others go on
         text = f"{join_names(nodes)} {'were' if nodes[1:] else 'was'} killed or stopped, and {pause}"
-        return Finding(Reply.NOT_TESTED, text, Severity.UNFINISHED)
-    run, have, hangs = ("ran", "had", "hung") if state.is_past else ("run", "have", "hangs")
+        return on_run(Code.STOPPED, text)
+    run, hangs = ("ran", "hung") if state.is_past else ("run", "hangs")
     if state.unanswered:
-        proof = _count_unanswered(state.unanswered)
+        proof = count_unanswered(state.unanswered)
     elif file.has_open_round:
         proof = "the file ends within a round"
     elif not file.size:
@@ -218,9 +202,10 @@ def _check_stall(facts: RunFacts) -> Finding:
         proof = "clients that still run have more to send"
     else:
         clients = "some clients" if state.finished_clients else "the clients"
-        text = f"{clients} still {run}, but {pause}. If they {have} more to send, the run {hangs}"
-        return Finding(Reply.NOT_TESTED, text, Severity.IDLE)
-    return Finding(Reply.NO, f"the run {hangs}: {pause}, and {proof}", Severity.UNFINISHED)
+        return on_run(
+            Code.DONE_OR_HANGS, f"the nodes wrote {describe_count(facts)}, and then stopped while {clients} still ran"
+        )
+    return on_run(Code.HANG, f"the run {hangs}: {pause}, and {proof}")
 
 
 def _rules_out_loss(file: FileFacts) -> bool:
@@ -236,25 +221,19 @@ def _check_end_of_chaos(facts: RunFacts, chaos: ChaosFacts) -> Findings:
         return
     if chaos.ending == "writing without rounds" and file.rounds:
         text = f"the file still grew, but no round ended after the last {chaos.noun}"
-        yield Finding(Reply.PROBABLY_NOT, text, Severity.UNFINISHED)
+        yield on_run(Code.POSSIBLE_HANG, text)
     elif _has_file_stopped(facts, chaos):
         yield _check_stop(facts, chaos)
     elif is_within_round:
-        yield Finding(Reply.NOT_TESTED, "chaos has stopped the clients within a round", Severity.UNFINISHED)
-    elif (chaos.ending == "stalled" or may_hang(facts)) and _may_be_done(facts, chaos):
-        yield Finding(Reply.NOT_TESTED, "the file has stopped growing. If the nodes had more to write, the run hangs")
+        yield on_run(Code.STOPPED, "chaos has stopped the clients within a round")
 
 
 def _has_file_stopped(facts: RunFacts, chaos: ChaosFacts) -> bool:
     """Return whether the file, or some client's part of it, has stopped although it is not known to be whole."""
-    is_whole = _has_all_messages(facts) or facts.file.most_messages == chaos.calm_messages or _may_be_done(facts, chaos)
+    is_short = count_written(facts) < (facts.expected_messages or 1)
+    may_be_done = not is_short and (facts.file.has_own_format or facts.state.needs_no_clients)  # such nodes need not exit
+    is_whole = has_all_messages(facts) or may_be_done
     return (chaos.ending == "stalled" or bool(chaos.lagging_clients)) and (facts.file.has_open_round or not is_whole)
-
-
-def _may_be_done(facts: RunFacts, chaos: ChaosFacts) -> bool:
-    """Return whether nothing says that the nodes of a declared file have more to write. They need not exit."""
-    is_short = facts.file.most_messages < max(1, facts.expected_messages or 0, chaos.calm_messages or 0)
-    return not is_short and (facts.file.has_own_format or facts.state.needs_no_clients)
 
 
 def _check_stop(facts: RunFacts, chaos: ChaosFacts) -> Finding:
@@ -268,21 +247,17 @@ def _check_stop(facts: RunFacts, chaos: ChaosFacts) -> Finding:
     else:
         text = f"after the last {chaos.noun}, the file grew without a message of client {join_names(chaos.lagging_clients)}"
     if file.has_open_round:
-        return Finding(Reply.NO, f"the run hangs within a round: {text}", Severity.UNFINISHED)
-    if chaos.calm_messages and chaos.calm_messages > file.most_messages:
-        text += f". The last run without faults wrote {chaos.calm_messages:,}. If that is still right, the run hangs"
-        return Finding(Reply.PROBABLY_NOT, text, Severity.IDLE_AFTER_FAULTS)
+        return on_run(Code.HANG, f"the run hangs within a round: {text}")
     if facts.expected_messages:
-        return Finding(Reply.PROBABLY_NOT, f"the run seems to hang: {text}", Severity.IDLE_AFTER_FAULTS)
-    text += ". Let a client exit once it has sent everything. If it has not, the run hangs"
-    return Finding(Reply.NOT_TESTED, text, Severity.IDLE_AFTER_FAULTS)
+        return on_run(Code.HANG if chaos.ending == "stalled" else Code.POSSIBLE_HANG, f"the run hangs: {text}")
+    return on_run(Code.DONE_OR_HANGS, text)
 
 
 def _is_over(facts: RunFacts) -> bool:
     """Return whether the nodes have had the chance to end their last round."""
     if facts.chaos:
         return facts.chaos.ending == "finished" or (facts.chaos.ending == "writing" and not facts.file.rounds)
-    return not (facts.state.running_clients or any(_check_calm_end(facts)))
+    return not (facts.state.running_clients or facts.state.crashed or any(_check_calm_end(facts)))
 
 
 # --- Is every message there, once? ---
@@ -293,27 +268,42 @@ def check_messages(facts: RunFacts) -> Findings:
     file = facts.file
     chaos = facts.chaos
     if _has_lost_end(facts):
-        yield Finding(Reply.NO, "the end of the file is missing", Severity.MISTAKE)
-    has_ended = not chaos or (chaos.ending in ("finished", "stalled") and not chaos.two_writers)
-    if has_ended and facts.expected_messages and not _has_all_messages(facts):
-        count = f"only {file.content} for" if file.unread_lines else f"{file.messages:,} of"
-        text = f"the file has {count} the {facts.expected_messages:,} expected messages"
-        has_known_cause = facts.state.crashed or facts.state.restart_errors or _list_errors(facts)
-        if file.is_numbered and not (facts.state.running_clients or has_known_cause):
-            text += ". Their numbers have no gap, so the nodes may have hung while the clients went on"
-        yield Finding(Reply.NO, text, Severity.UNFINISHED)
+        yield on_messages(Code.MISSING_MESSAGES, "the end of the file is missing")
+    yield from check_expected_count(facts, has_ended=has_run_ended(facts))
     if file.has_extra_text and _are_counts_uneven(facts):
-        yield Finding(Reply.PROBABLY_NOT, "a client has fewer messages, and other text may have overwritten one", Severity.SIGN)
-    yield from (Finding(Reply.PROBABLY_NOT, problem, Severity.SIGN) for problem in file.problems)
+        yield on_messages(Code.POSSIBLE_LOSS, "a client has fewer messages, and other text may have overwritten one")
     finished = len(facts.state.finished_clients)
-    # A guess must not change the exit code of `chaos`.
-    may_have_all = (
-        chaos and not chaos.is_recalled and chaos.clients and (chaos.known_clients <= file.senders or file.may_share_names)
-    )
-    if 0 < file.senders < finished and not (file.is_lossless or file.unread_lines or may_have_all):
-        text = f"{finished} clients finished, but the file has messages of only {file.senders}"
-        yield Finding(Reply.PROBABLY_NOT, text, Severity.SIGN)
+    may_have_all = chaos and chaos.clients and (chaos.known_clients <= file.senders or file.may_share_names)
+    if 0 < file.senders < finished and not (file.is_lossless or file.unread_lines or may_have_all or has_all_messages(facts)):
+        yield on_messages(Code.POSSIBLE_LOSS, f"{finished} clients finished, but the file has messages of only {file.senders}")
     yield _count_messages(facts)
+
+
+def has_run_ended(facts: RunFacts) -> bool:
+    """Return whether the nodes have had all the time that they needed, and nobody has stopped them before."""
+    state = facts.state
+    if chaos := facts.chaos:
+        return chaos.ending in ("finished", "stalled") and not chaos.two_writers
+    if state.stopped_clients or state.stopped_nodes:
+        return False
+    if state.running_clients:
+        return bool(state.stalled_seconds)
+    return bool(state.finished_clients or state.have_nodes_finished or state.idle_nodes or facts.is_only_text)
+
+
+def check_expected_count(facts: RunFacts, *, has_ended: bool) -> Findings:
+    """Yield how the file differs from the number of `--messages`. It may lack some until the writing `has_ended`."""
+    expected = facts.expected_messages
+    count = count_written(facts)
+    if not expected or count == expected:
+        return
+    text = f"the nodes wrote {describe_count(facts)}, and {expected:,} were expected"
+    if count > expected:
+        yield on_messages(Code.EXTRA_MESSAGES, text)
+    elif has_ended:
+        yield on_messages(Code.MISSING_MESSAGES, text)
+    elif not facts.chaos:  # which ends a run that still writes
+        yield on_run(Code.STILL_RUNNING, text)
 
 
 def _has_lost_end(facts: RunFacts) -> bool:
@@ -321,7 +311,7 @@ def _has_lost_end(facts: RunFacts) -> bool:
     file = facts.file
     counts = list(file.by_client.values())
     is_even = len(set(counts)) == 1 and len(counts) >= max(2, len(facts.state.finished_clients))
-    is_whole = is_even or file.is_lossless or (facts.expected_messages and _has_all_messages(facts))
+    is_whole = is_even or file.is_lossless or has_all_messages(facts)
     return file.has_open_round and _is_over(facts) and not is_whole
 
 
@@ -338,33 +328,35 @@ def _count_messages(facts: RunFacts) -> Finding:
         text = "the file has no whole message" if file.size else _NOTHING_WRITTEN
         if facts.chaos and facts.chaos.tested_writes and not file.size:
             text = "the nodes have emptied the file again"
-        return Finding(Reply.NOT_TESTED, text, Severity.NONE if facts.chaos else Severity.EMPTY_FILE)
+        return on_messages(Code.EMPTY_FILE, text)
     text = file.content
+    if file.has_own_format and count_written(facts) == facts.expected_messages:
+        return on_messages(Code.PASSED, f"the nodes wrote {describe_count(facts)}, as expected")
     if file.unread_lines:
-        return Finding(Reply.NOT_TESTED, f"{text}, but only messages in the assignment's format can be counted")
+        code = Code.OWN_FORMAT if file.has_own_format else Code.NO_EVIDENCE
+        return on_messages(code, f"{text}, but only messages in the assignment's format can be counted")
     counts = sorted(file.by_client.values())
     if counts[1:]:
         each = f"{counts[0]:,}" if counts[0] == counts[-1] else f"{counts[0]:,} to {counts[-1]:,}"
         text += f", {each} from each of {len(counts)} clients"
     elif counts:
         text += " of one client"
+    if facts.expected_messages == file.messages and not (file.has_damaged_lines or facts.state.unanswered):
+        return on_messages(Code.PASSED, f"{text}, as expected")
     if doubt := _explain_doubtful_count(facts):
-        return Finding(Reply.NOT_TESTED, f"{text}{doubt}")
+        return on_messages(Code.NO_EVIDENCE, f"{text}{doubt}")
     if file.is_lossless:
-        return Finding(Reply.YES, f"{text}, as in the histories{' so far' if facts.state.running_clients else ''}")
-    if facts.expected_messages == file.messages:
-        return Finding(Reply.YES, f"{text}, as expected")
+        return on_messages(Code.PASSED, f"{text}, as in the histories{' so far' if facts.state.running_clients else ''}")
     if not file.is_numbered:
-        return Finding(Reply.NOT_TESTED, f"{text}. To see a lost one, let each client send the numbers 1, 2, 3 and so on")
+        return on_messages(Code.NO_EVIDENCE, f"{text}. To see a lost one, let each client send the numbers 1, 2, 3 and so on")
     if file.first_number > 1:
-        return Finding(
-            Reply.NOT_TESTED, f"{text}. But a client begins with {file.first_number}, so earlier ones may be missing"
-        )
+        text += f". But a client begins with {file.first_number}, so earlier ones may be missing"
+        return on_messages(Code.NO_EVIDENCE, text)
     if facts.chaos and facts.chaos.ending == "writing":
-        return Finding(Reply.YES, f"{text}, without a gap in their numbers so far")
+        return on_messages(Code.PASSED, f"{text}, without a gap in their numbers so far")
     if not (facts.state.finished_clients or facts.state.have_nodes_finished) or not _is_over(facts):
-        return Finding(Reply.NOT_TESTED, f"{text}. Their numbers have no gap, but the clients may have more to send")
-    return Finding(Reply.YES, f"{text}, without a gap in their numbers. Check that they sent no more")
+        return on_messages(Code.NO_EVIDENCE, f"{text}. Their numbers have no gap, but the clients may have more to send")
+    return on_messages(Code.PASSED, f"{text}, without a gap in their numbers")
 
 
 def _explain_doubtful_count(facts: RunFacts) -> str:
@@ -382,10 +374,6 @@ def _explain_doubtful_count(facts: RunFacts) -> str:
         return ". Others were sent, and have no answer"
     if file.is_numbered and _are_counts_uneven(facts):
         return ". Check that some clients have really sent fewer"
-    if facts.expected_messages and file.messages > facts.expected_messages:
-        return f". That is more than the {facts.expected_messages:,} expected ones"
-    if chaos and file.messages == chaos.calm_messages and not _has_all_messages(facts):
-        return ", as many as in the last run without faults. If the clients had more to send, both runs hung"
     return ""
 
 
@@ -394,56 +382,49 @@ def _explain_doubtful_count(facts: RunFacts) -> str:
 
 def check_writers(facts: RunFacts) -> Findings:
     """Yield two writers that were seen, or else how well the run would have shown them."""
-    file = facts.file
     chaos = facts.chaos
-    yield from (Finding(Reply.PROBABLY_NOT, problem, Severity.SIGN) for problem in file.writer_problems)
     if chaos and chaos.two_writers:
-        if chaos.proven_writers or file.broken_rules.keys() & {"order", "one-writer"}:
-            yield Finding(Reply.NO, chaos.proven_writers or chaos.two_writers, Severity.MISTAKE)
-        else:
-            yield Finding(Reply.PROBABLY_NOT, f"{chaos.two_writers}. {_explain_sign(chaos)}", Severity.SIGN)
-        return
-    if chaos:
-        yield from (Finding(Reply.NOT_TESTED, doubt, Severity.DOUBT) for doubt in chaos.doubts)
-        if shortage := _describe_shortage(facts, chaos):
-            yield Finding(Reply.NOT_TESTED, shortage, Severity.TOO_FEW_MESSAGES)
-    yield from _check_compared_writers(file, chaos)
-
-
-def _check_compared_writers(file: FileFacts, chaos: ChaosFacts | None) -> Findings:
-    """Yield how well the run would have shown two writers. That is a yes only if the writes of two nodes were compared."""
-    gaps = " ".join(chaos.gaps if chaos else ()).removesuffix(".")
-    if chaos and chaos.tested_writers == 1:
-        is_all_untested = not (file.has_checked_writers or (file.messages and not file.unread_lines))
-        text = f"no two writers could be compared. {gaps}" if gaps else "no two writers could be compared"
-        yield Finding(Reply.NOT_TESTED, text, Severity.DOUBT if is_all_untested else Severity.NONE)
-    elif chaos and 0 < chaos.tested_writes < chaos.required_delays:
-        text = f"only {plural(chaos.tested_writes, 'write')} could be tested"
-        yield Finding(Reply.NOT_TESTED, f"{text}. {gaps}" if gaps else text)
-    elif chaos and chaos.tested_writes:
-        writers = f" of {plural(chaos.tested_writers, 'node')}" if chaos.tested_writers else ""
-        seen = "came to write" if chaos.is_traced else "opened the file for writing"
-        text = f"in {plural(chaos.tested_writes, 'tested write')}{writers}, no second node {seen}"
-        yield Finding(Reply.YES, f"{text}. {gaps}" if gaps else text)
-    elif gaps:
-        yield Finding(Reply.NOT_TESTED, _make_clause(gaps))
-    elif file.has_checked_writers and chaos:
-        yield Finding(Reply.YES, _ONE_PERMISSION)
-    elif file.has_checked_writers:
-        yield Finding(Reply.NOT_TESTED, f"{_ONE_PERMISSION}, but without slow nodes that may be luck")
+        yield _judge_two_writers(facts.file, chaos)
+    elif chaos and chaos.delays_writes and (shortage := _describe_shortage(facts, chaos)):
+        yield on_writers(Code.TOO_LITTLE_LOAD, shortage)
     else:
-        yield Finding(Reply.NOT_TESTED, "two writers show only in the test with slow nodes")
+        yield _check_compared_writers(facts.file, chaos)
 
 
-def _explain_sign(chaos: ChaosFacts) -> str:
-    """Return why a lost update is suspected, or which correct program would have shown two writers too."""
+def _judge_two_writers(file: FileFacts, chaos: ChaosFacts) -> Finding:
+    """Return what the slow test has found. A lease shows only who opens the file, so that needs other evidence."""
     if chaos.is_lost_update:
-        return _OUTDATED_READ
-    return _HARMLESS_WRITES if chaos.is_traced else _HARMLESS_OPENS
+        return on_writers(Code.LOST_UPDATE, chaos.two_writers, chaos.last_steps)
+    if chaos.is_traced or chaos.proven_writers or file.broken_rules.keys() & {"order", "one-writer"}:
+        return on_writers(Code.TWO_WRITERS, chaos.proven_writers or chaos.two_writers, chaos.last_steps)
+    return on_writers(Code.POSSIBLE_TWO_WRITERS, f"{chaos.two_writers}. {_HARMLESS_OPENS}", chaos.last_steps)
+
+
+def _check_compared_writers(file: FileFacts, chaos: ChaosFacts | None) -> Finding:
+    """Return how well the run would have shown two writers. That is a yes only if the writes of two nodes were compared."""
+    gaps = " ".join(chaos.gaps if chaos else ()).removesuffix(".")
+    suffix = f". {gaps}" if gaps else ""
+    if chaos and chaos.tested_writers == 1:
+        return on_writers(Code.NO_EVIDENCE, f"no two writers could be compared{suffix}")
+    if chaos and 0 < chaos.tested_writes < chaos.required_delays:
+        return on_writers(Code.TOO_LITTLE_LOAD, f"only {plural(chaos.tested_writes, 'write')} could be tested{suffix}")
+    if chaos and chaos.tested_writes:
+        writes = f"{plural(chaos.tested_writes, 'tested write')} of {plural(chaos.tested_writers, 'node')}"
+        seen = "came to write" if chaos.is_traced else "opened the file for writing"
+        return on_writers(Code.PASSED, f"in {writes}, no second node {seen}{suffix}")
+    if gaps:
+        return on_writers(Code.NO_EVIDENCE, _make_clause(gaps))
+    if file.has_checked_writers and chaos:
+        return on_writers(Code.PASSED, _ONE_PERMISSION)
+    if file.has_checked_writers:
+        return on_writers(Code.NO_EVIDENCE, f"{_ONE_PERMISSION}, but without slow nodes that may be luck")
+    return on_writers(Code.NO_EVIDENCE, "two writers show only in the test with slow nodes")
 
 
 def _make_clause(sentences: str) -> str:
-    return sentences[0].lower() + sentences[1:].removesuffix(".")
+    """Return sentences as a clause. The first word keeps its capital letter if it may be a name."""
+    first, _, rest = sentences.removesuffix(".").partition(" ")
+    return f"{first.lower() if first.isalpha() and first.istitle() else first} {rest}"
 
 
 def _describe_shortage(facts: RunFacts, chaos: ChaosFacts) -> str:
@@ -492,52 +473,30 @@ def _describe_missing_load(file: FileFacts, chaos: ChaosFacts) -> str:
 
 
 def check_order(facts: RunFacts) -> Findings:
-    """Yield whether the rounds had any times to compare. A lock has none, and delayed writes test it instead."""
+    """Yield whether the rounds had any times to compare."""
     file = facts.file
-    chaos = facts.chaos
     if not file.most_messages:
-        yield Finding(Reply.NOT_TESTED, "there is no message to sort")
-    elif not file.untested_order:
-        yield Finding(Reply.YES, f"{plural(file.rounds, 'round')} {'is' if file.rounds == 1 else 'are'} sorted by timestamp")
-    elif chaos and (file.has_compared or chaos.has_histories or _is_order_irrelevant(facts, chaos)):
-        yield Finding(Reply.NOT_TESTED, file.untested_order)
+        yield on_order(Code.EMPTY_FILE, "there is no message to sort")
+    elif file.untested_order:
+        yield on_order(Code.OWN_FORMAT if file.has_own_format else Code.NO_EVIDENCE, file.untested_order)
     else:
-        advice = f". {_LOCK_ADVICE}" if chaos and file.is_of_lock else ""
-        yield Finding(Reply.NOT_TESTED, file.untested_order + advice, Severity.UNTESTED_ORDER)
-
-
-def _is_order_irrelevant(facts: RunFacts, chaos: ChaosFacts) -> bool:
-    """Return whether the delayed writes of a lock take the place of its order, or a hang or too few messages matter more."""
-    file = facts.file
-    is_delayed_lock = file.is_of_lock and chaos.delays_writes
-    if chaos.two_writers or _describe_shortage(facts, chaos) or _has_file_stopped(facts, chaos):
-        return is_delayed_lock or bool(file.format_differences)
-    return is_delayed_lock and chaos.tested_writes >= chaos.required_delays
+        yield on_order(Code.PASSED, f"{plural(file.rounds, 'round')} {'is' if file.rounds == 1 else 'are'} sorted by timestamp")
 
 
 # --- Is the file in the assignment's format? ---
 
 
 def check_format(facts: RunFacts) -> Findings:
-    """Yield how the file differs from the assignment's example. That is no mistake of the nodes' coordination."""
+    """Yield how the file differs from the assignment's example."""
     file = facts.file
-    yield from (Finding(Reply.NO, difference) for difference in file.format_differences)
+    yield from (on_format(Code.OTHER_FORMAT, difference) for difference in file.format_differences)
     if file.has_open_round and _is_over(facts) and not _has_lost_end(facts):
-        yield Finding(Reply.NO, "the last round does not end with a line of 56 #")
+        yield on_format(Code.OTHER_FORMAT, "the last round does not end with a line of 56 #")
     if file.has_own_format:
-        yield Finding(Reply.NOT_TESTED, "the format is your own, which is no mistake")
+        yield on_format(Code.OWN_FORMAT, f"{file.content} in a format of your own, so no messages are counted or sorted")
     elif file.has_damaged_lines:
-        yield Finding(Reply.NOT_TESTED, "some lines are damaged")
+        yield on_format(Code.NO_EVIDENCE, "some lines are damaged")
     elif not file.rounds:
-        yield Finding(Reply.NOT_TESTED, "the file has no whole round")
+        yield on_format(Code.NO_EVIDENCE if file.size else Code.EMPTY_FILE, "the file has no whole round")
     else:
-        yield Finding(Reply.YES, "the file has only messages and separators")
-
-
-_CHECKS: dict[Question, Callable[[RunFacts], Findings]] = {
-    Question.RUNS: check_running,
-    Question.MESSAGES: check_messages,
-    Question.WRITERS: check_writers,
-    Question.ORDER: check_order,
-    Question.FORMAT: check_format,
-}
+        yield on_format(Code.PASSED, "the file has only messages and separators")

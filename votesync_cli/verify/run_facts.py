@@ -1,11 +1,12 @@
-"""The facts from which `outcome` decides what a run has shown. A run stores them as JSON, so a new field needs a default."""
+"""The facts about a run, from which `questions` and `own_nodes` derive their findings."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
 from votesync_cli.result import plural
+from votesync_cli.verify.answers import Finding
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.rules_sections import MAY_OVERLAP
 from votesync_cli.verify.verdict import Report, Status, Verdict
@@ -49,6 +50,10 @@ class FileFacts(NamedTuple):
     has_extra_text: bool = False  # between the messages, which may be a part of the format or of an overwritten message
     writer_problems: Sequence[str] = ()  # signs of two writers
     has_checked_writers: bool = False  # by the votes or the critical sections that the nodes have printed
+    passed_rules: Sequence[str] = ()
+    failed_rules: Sequence[str] = ()
+    partly_checked_rules: Mapping[str, str] = {}  # what each of them covers, such as "20 of 30 messages"
+    unchecked_rules: Sequence[str] = ()  # including those that are partly checked
     is_binary: bool = False  # it `has_own_format`, and a number of lines would mean nothing to the user
 
     @property
@@ -88,7 +93,7 @@ class RunState(NamedTuple):
     stopped_clients: Sequence[str] = ()  # ended by a signal
     crashed: Sequence[str] = ()
     problems: Sequence[str] = ()  # a clause for each kind of failure of a service
-    unanswered: int = 0
+    unanswered: int = 0  # messages of this run
     stalled_seconds: float = 0.0  # for how long the file has not grown, if that is a long time
     is_past: bool = False  # this is the state in which the run was recorded
     needs_no_clients: bool = False  # the file is declared, and the project has no clients
@@ -97,7 +102,7 @@ class RunState(NamedTuple):
     idle_nodes: Sequence[IdleNode] = ()
     written_at: float = 0.0  # the Unix time of the last write by anybody, if there are `idle_nodes`
     restart_errors: Sequence[str] = ()  # a clause for each error of nodes that their `restart` policy has started again
-    late_problems: Sequence[str] = ()  # failures after the end of `chaos`, which a stop of another service may have caused
+    write_obstacle: str = ""  # a clause, if votesync's own nodes exist and cannot write now
 
 
 class ChaosFacts(NamedTuple):
@@ -108,25 +113,24 @@ class ChaosFacts(NamedTuple):
     tested: int = 0
     untested: int = 0
     last_write: float = 0.0  # seconds into the run
-    ended_at: float = 0.0  # Unix time
     clients: int = 0
     known_clients: int = 0  # see `list_known_clients`
     written: int = 0  # messages since it began
     written_by_client: Sequence[int] = ()  # empty if that is not known
     minimum: int = 0  # of those for each client; 0 if the load is not judged by the file
     lagging_clients: Sequence[str] = ()  # as the file names them; see `list_lagging_clients`
-    failures: Sequence[str] = ()  # of the nodes
+    crashes: Sequence[str] = ()  # a clause for each node that has ended by itself
+    failures: Sequence[str] = ()  # a clause for each way in which the nodes have not recovered
     doubts: Sequence[str] = ()  # why the test proves too little, whatever the file has
     has_histories: bool = False
     has_repeated_clients: bool = False
+    has_clients: bool = False
     stops_clients: bool = False
-    is_recalled: bool = False  # by a later `verify` or `report`, whose exit code does not depend on the outcome
-    calm_messages: int | None = None  # of the previous run without faults, if the file has stopped
     # The rest is about `--kinds slow`.
     required_delays: int = 0  # that a verdict needs
     tested_writes: int = 0
     two_writers: str = ""  # a clause, if two nodes came to write at once, or one has lost the update of another
-    proven_writers: str = ""  # the one of the `failures` that says that both had the permission
+    proven_writers: str = ""  # the same, if both had printed that they had the permission
     gaps: Sequence[str] = ()  # what was not tested, and why; writes come first, with a remedy if one is known
     delays_writes: bool = False  # it was a run of that kind
     tested_writers: int = 0  # the nodes that made the `tested_writes`; 0 if they were not counted
@@ -136,31 +140,25 @@ class ChaosFacts(NamedTuple):
     is_traced: bool = False  # each read and write was seen; otherwise, a lease has shown who opened the file
     is_lost_update: bool = False  # that is what `two_writers` says
     has_started_nodes: bool = False
+    last_steps: Sequence[tuple[str, str]] = ()  # of the `two_writers`: the time and the node, and what it did
 
 
 class RunFacts(NamedTuple):
-    """All that is known of a run of the user's nodes."""
+    """All that is known of a run."""
 
     file: FileFacts
     state: RunState
-    chaos: ChaosFacts | None = None
-    untested_code: str = ""  # a sentence, if the current code has written none of the file
-    expected_messages: int | None = None
+    chaos: ChaosFacts | None = None  # if this check is part of that test
+    untested_code: str = ""  # a sentence, if the current code of the user's nodes has written none of the file
+    expected_messages: int | None = None  # or lines or turns, in a file of the user's own format
     has_failed_start: bool = False  # that is why the code is untested
-
-    def to_json(self) -> dict[str, Any]:
-        """Return the field `facts` of `--json`."""
-        chaos = self.chaos._asdict() if self.chaos else None
-        state = self.state._asdict() | {"idle_nodes": [node._asdict() for node in self.state.idle_nodes]}
-        return self._asdict() | {"file": self.file._asdict(), "state": state, "chaos": chaos}
-
-    @classmethod
-    def from_json(cls, row: Mapping[str, Any]) -> RunFacts:
-        """Read the result of `to_json`. Raises: KeyError or TypeError if it has other fields."""
-        chaos = ChaosFacts(**row["chaos"]) if row["chaos"] else None
-        state = RunState(**row["state"])
-        state = state._replace(idle_nodes=[IdleNode(**node) for node in row["state"].get("idle_nodes", ())])
-        return cls(**{**row, "file": FileFacts(**row["file"]), "state": state, "chaos": chaos})
+    observations: Sequence[Finding] = ()  # what an earlier `chaos` has seen in this run, and no later check can see
+    turns: int = 0  # of the nodes at the file, as the slow test has counted them
+    is_built_in: bool = False
+    is_only_text: bool = False  # the file belongs to no project and no run
+    is_strict: bool = False
+    may_be_stale: bool = False  # the file is a copy that could not be brought up to date
+    is_repaired: bool = False  # the file was changed in this run, and the nodes have repaired it
 
 
 def summarize_file(report: Report) -> FileFacts:
@@ -198,6 +196,10 @@ def summarize_file(report: Report) -> FileFacts:
         has_extra_text=report.malformed == "extra",
         writer_problems=[problem for problem in problems if problem == MAY_OVERLAP],
         has_checked_writers="one-writer" in passed,
+        passed_rules=sorted(passed),
+        failed_rules=[verdict.rule for verdict in report.failed],
+        partly_checked_rules={rule: str(verdict.coverage) for rule, verdict in unchecked.items() if verdict.is_partly_checked},
+        unchecked_rules=list(unchecked),
     )
 
 
@@ -217,7 +219,7 @@ def _list_format_differences(report: Report, *, lacks_separators: bool) -> Itera
     for verdict in report.failed:
         if verdict.rule == "framing" and verdict.counterexample and report.malformed not in _DAMAGE:
             yield verdict.counterexample.on_terminal or verdict.counterexample.what
-    if lacks_separators:
+    if lacks_separators and any(map(is_open_round, report.failed)):
         yield "no line of 56 # ends a round"
 
 

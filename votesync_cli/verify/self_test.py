@@ -236,12 +236,11 @@ class DamageTrial:
         return self.damage, "needs more evidence", "-", "-"
 
 
-def trial_table(file: str, trials: Sequence[DamageTrial], *, is_for_terminal: bool = False) -> CommandResult:
+def trial_table(file: str, trials: Sequence[DamageTrial]) -> CommandResult:
     """Return a table of the trials. The exit code is 1 if any damage was missed, and 3 if there are no trials."""
     if not trials:
-        noun = "messages" if is_for_terminal else "blocks"
-        return CommandResult([f"{file} has no {noun} from two different sessions, so there is nothing to damage."], [], 3)
-    shown = [replace(trial, damage=rename_blocks(trial.damage)) for trial in trials] if is_for_terminal else trials
+        return CommandResult([f"{file} has no messages from two different sessions, so there is nothing to damage."], [], 3)
+    shown = [replace(trial, damage=rename_blocks(trial.damage)) for trial in trials]
     table = Table(("damage", "verdict", "rules", "line"), tuple(trial.cells() for trial in shown), frozenset({"line"}))
     detected = [trial for trial in trials if trial.caught and not trial.missed]
     sentence = f"{len(detected)} of {len(trials)} kinds of damage detected."
@@ -250,9 +249,7 @@ def trial_table(file: str, trials: Sequence[DamageTrial], *, is_for_terminal: bo
     return CommandResult((table, "", sentence), rows, exit_code)
 
 
-def self_test(
-    path: Path, evidence: Evidence, size: int | None = None, check: Check = check, *, is_for_terminal: bool = False
-) -> CommandResult | Report:
+def self_test(path: Path, evidence: Evidence, size: int | None = None, check: Check = check) -> CommandResult | Report:
     """Try every damage on copies of the first `size` bytes of a file (None: all); if they are invalid, return their report.
 
     If the file is larger than `MAX_COPY_BYTES`, only its beginning is used, and without the evidence, which is about all of it.
@@ -275,7 +272,7 @@ def self_test(
             evidence = replace(evidence, journals=())  # those of a running cluster are ahead of the copy
             baseline = check(copy, evidence)
             if original.exit_code or baseline.exit_code:
-                return replace(original, is_brief=is_for_terminal)
+                return original
         passing_rules = frozenset(verdict.rule for verdict in baseline.verdicts if verdict.status is Status.PASS)
         copies = evidence.copies
         evidence = replace(evidence, copies={})
@@ -292,7 +289,7 @@ def self_test(
                 trials.append(_make_trial(_GRANT_DAMAGE, check(copy, replace(evidence, votes=votes)), passing_rules))
         if len(copies) > 1:
             trials.append(_try_copies(check, copies, data, copy, passing_rules))
-    return trial_table(str(path), trials, is_for_terminal=is_for_terminal)
+    return trial_table(str(path), trials)
 
 
 def _list_damages(evidence: Evidence) -> Sequence[TrialDamage[bytes, re.Match[bytes]]]:

@@ -1,14 +1,10 @@
-"""Summarizes a report in one sentence. Every display uses it, so that none claims more than was checked.
-
-It works on the rows of `verify --json`, because recorded runs and the live page have only those. Rows that earlier
-versions stored lack some fields.
-"""
+"""Says in one clause which rules a file passes or violates, and how much of it was checked."""
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from typing import Any, NamedTuple
+from typing import Any
 
 from votesync_cli.result import plural
 from votesync_cli.verify.promises import RULES
@@ -18,54 +14,24 @@ Row = Mapping[str, Any]
 MAX_NAMED_RULES = 3  # if more rules have no evidence, they are counted instead of named
 
 
-class Summary(NamedTuple):
-    """`verdict` is PASS, FAIL or INCONCLUSIVE, and `text` the last line of `verify` without the name of the file."""
-
-    verdict: str
-    text: str
-
-
-class TerminalFacts(NamedTuple):
-    """What the sentence needs on a terminal or a page, where it speaks of messages and lines. Scripts read blocks and bytes."""
-
-    lines: int | None = None  # stored rows do not have their number
-    has_empty_rounds: bool = False
-
-
-def summarize(rows: Sequence[Row], terminal: TerminalFacts | None = None) -> Summary | None:
-    """Return the verdict in the rows of `verify --json`, or None if they have none."""
-    total = next((row for row in rows if "verdict" in row), None)
-    if total is None:
-        return None
-    text = describe_report(rows, "the file", terminal)
-    return Summary(str(total["verdict"]), text[0].upper() + text[1:])
-
-
-def describe_report(rows: Sequence[Row], file: str, terminal: TerminalFacts | None = None) -> str:
-    """Return one sentence about `file` that says which rules it passes or violates, and how much was checked."""
-    total = next(row for row in rows if "verdict" in row)
-    text = _describe_rules([row for row in rows if "rule" in row], total, file, terminal)
-    if unanswered := total.get("unanswered"):
+def describe_report(rules: Sequence[Row], totals: Row, file: str) -> str:
+    """Return a clause about `file`, from the rows of the rules and some attributes of their `Report`."""
+    text = _describe_rules(rules, totals, file)
+    if unanswered := totals["unanswered"]:
         text += f"; {plural(unanswered, 'message')} {'has' if unanswered == 1 else 'have'} no answer"
-    return f"{text}."
+    return text
 
 
-def _describe_rules(rules: Sequence[Row], total: Row, file: str, terminal: TerminalFacts | None) -> str:
-    failed = [row for row in rules if row.get("status") == "FAIL"]
-    noun = "message" if terminal else "block"
-    counts = f"{plural(total.get('blocks', 0), noun)} in {plural(total.get('rounds', 0), 'round')}"
-    if terminal and terminal.has_empty_rounds:
+def _describe_rules(rules: Sequence[Row], totals: Row, file: str) -> str:
+    counts = f"{plural(totals['blocks'], 'message')} in {plural(totals['rounds'], 'round')}"
+    if totals["last_round"] > totals["rounds"]:
         counts += ", not counting empty rounds"
-    if failed:
+    if failed := [row for row in rules if row["status"] == "FAIL"]:
         return f"{_describe_failure(failed, file)} ({counts})"
-    unchecked_bytes = total.get("unchecked_bytes", 0)
-    if unchecked_bytes and terminal and terminal.lines is not None:
-        start = f"The first {terminal.lines:,} lines of {file} pass {_describe_passed(rules)} ({counts})"
+    if totals["unchecked_bytes"]:
+        start = f"The first {totals['whole_lines']:,} lines of {file} pass {_describe_passed(rules)} ({counts})"
         return f"{start}; the evidence does not cover the lines after them"
-    if unchecked_bytes:
-        start = f"The first {total['size']:,} bytes of {file} pass {_describe_passed(rules)} ({counts})"
-        return f"{start}; the evidence does not cover the {plural(unchecked_bytes, 'byte')} after them"
-    if total.get("size") == 0:
+    if totals["size"] == 0:
         return f"{file} is empty, so there is nothing to check"
     return f"{file} passes {_describe_passed(rules)} ({counts})"
 
@@ -75,8 +41,6 @@ def _describe_failure(failed: Sequence[Row], file: str) -> str:
     if all(row.get("damaged") for row in failed):
         damaged = " and ".join(row["damaged"] for row in failed)
         return f"Damage in {damaged} violates {names}; nothing is wrong with {file} itself"
-    if names == "chaos":
-        return "The cluster failed under the faults of chaos"
     if not any(row["rule"] in RULES for row in failed):  # `grade` adds rows for promises that the file cannot show
         return f"The nodes break {plural(len(failed), 'promise')}: {names}"
     return f"{file} violates {names}"

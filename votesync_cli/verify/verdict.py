@@ -11,22 +11,12 @@ from typing import Any
 
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.notes import Note, Weight, list_separate_lines
-from votesync_cli.result import PagePart, Quote, Table, plural
-from votesync_cli.verify.answers import build_answer_table
-from votesync_cli.verify.conclusion import PASSES, Conclusion, Outcome, Word, show_idle_nodes
-from votesync_cli.verify.next_step import show_next_step
-from votesync_cli.verify.summary import Summary, TerminalFacts, describe_report, summarize
-from votesync_cli.verify.wording import (
-    NEEDS_ON_BLOCKS,
-    RuleRow,
-    capitalize,
-    describe_failure,
-    describe_success,
-    rename_blocks,
-)
+from votesync_cli.result import PagePart, Quote, plural
+from votesync_cli.verify.answers import Code, Finding, Question, build_answer_table
+from votesync_cli.verify.conclusion import NEEDS_FORMAT, Conclusion, Result, decide, show_idle_nodes
+from votesync_cli.verify.summary import describe_report
+from votesync_cli.verify.wording import NEEDS_ON_BLOCKS, RuleRow, capitalize, describe_failure, describe_success, rename_blocks
 
-STRICT_HINT = "--strict requires every rule to be fully checked."
-_STALE_COPY = "This copy may be stale: it could not be brought up to date from the swarm."
 MAX_SHOWN = 3  # causes, and repairs
 
 
@@ -239,36 +229,26 @@ class Report:
         verdicts: The verdict on each rule.
         findings: What the check has found besides the verdicts. None of it breaks a rule.
         unchecked_bytes: How many bytes follow the first `size` bytes of a recorded file. They are newer than its evidence.
-        is_strict: Whether `exit_code` is 3 if some rule is not fully checked.
         repairs: The repairs of the file that nodes have logged.
         diagnoses: The causes of a failure that the journals prove.
         advice: How to get the decided file back after a failure.
         last_round: The number that the nodes gave the last of the `rounds`; 0 if it is not known.
-        unanswered: How many messages have no answer. They break no rule, but the run has not finished.
-        failed_clients: How many clients have exited with an error. That breaks no rule either.
-        is_brief: Whether the text is for a terminal. It then speaks of messages and lines instead of blocks and bytes, and
-            a pass says nothing twice and ends with the `problems`.
+        unanswered: How many messages of this run have no answer. They break no rule, but the run has not finished.
+        failed_clients: How many clients have exited with an error.
         whole_lines: How many lines the checked bytes have, without an unfinished message at their end.
         caveat: That nodes have written none of the file since they were started, and how to test them; otherwise empty.
-            It is the last line on a terminal. In a pipe and with `--json`, `verify` prints it on stderr.
-        outcome: What a run of the user's nodes has shown: "no-mistake", "mistake", "possible-mistake", "not-finished",
-            "not-tested" or "order-not-tested" (docs/reference/promises.md). It is empty for votesync's own nodes.
-        outcome_sentence: The same in words, with the facts that it rests on.
         older_lines: A sentence if a part of the file is from an earlier start of the user's nodes, or may be.
-        next_step: The advice that follows the outcome; it may be empty.
         may_be_stale: Whether the file is a copy that could not be brought up to date from the hosts of a swarm.
         message_counts: How many messages each client of the user's nodes has in the file; empty for a large file.
-        failed_start: A sentence if the user's current code could not be started. A terminal then shows no verdict.
-        outcome_so_far: The `outcome` of the messages that are there, if the run merely goes on; otherwise the `outcome`.
-        sentence_so_far: The same in words.
+        failed_start: A sentence if the user's current code could not be started. The text then shows no rules.
         client_names: The clients of `message_counts`.
-        outcome_fields: What `--json` says about the outcome.
         malformed: What the lines that break `framing` show besides another format: "mixed" messages of two writers,
             "broken" messages, "unread" ones, or "extra" text between whole ones. It is "own" for a declared file in a
             format of the user's, which breaks no rule. Otherwise it is empty.
         first_number: The highest number with which a client begins to count its messages.
         has_leading_separator: Whether a separator precedes the first message.
-        conclusion: What a run of the user's nodes has shown. `outcome` and `outcome_sentence` are taken from it.
+        may_be_custom: Whether nodes of the user's may have written the file. The text then shows the answers, not the rules.
+        decision: The `conclusion`, once the state of the run is known.
     """
 
     file: str
@@ -280,31 +260,43 @@ class Report:
     verdicts: tuple[Verdict, ...]
     findings: tuple[Note, ...] = ()
     unchecked_bytes: int = 0
-    is_strict: bool = False
     repairs: tuple[FileRepair, ...] = ()
     diagnoses: tuple[Diagnosis, ...] = ()
     advice: str = ""
     last_round: int = 0
     unanswered: int = 0
     failed_clients: int = 0
-    is_brief: bool = False
     whole_lines: int = 0
     caveat: str = ""
-    outcome: str = ""
-    outcome_sentence: str = ""
     older_lines: str = ""
-    next_step: str = ""
     may_be_stale: bool = False
     message_counts: tuple[int, ...] = ()
     failed_start: str = ""
-    outcome_so_far: str = ""
-    sentence_so_far: str = ""
     client_names: tuple[str, ...] = ()
-    outcome_fields: Mapping[str, Any] = field(default_factory=dict, compare=False)
     malformed: str = ""
     first_number: int = 0
     has_leading_separator: bool = False
-    conclusion: Conclusion | None = field(default=None, compare=False)
+    may_be_custom: bool = False
+    decision: Conclusion | None = field(default=None, compare=False)
+
+    @property
+    def conclusion(self) -> Conclusion:
+        """The result, its reason, the five answers and the next step. Without a `decision`, it covers only the rules."""
+        if self.decision is not None:
+            return self.decision
+        findings = [Finding.of_broken_rule(verdict.rule, self._describe_rules()) for verdict in self.failed]
+        findings.append(Finding.of(Question.FORMAT, Code.PASSED if self.size else Code.EMPTY_FILE, self._describe_rules()))
+        return decide(findings, NEEDS_FORMAT)._replace(next_step=self.advice)
+
+    @property
+    def verdict(self) -> str:
+        """PASS, FAIL or INCONCLUSIVE."""
+        return self.conclusion.result.value
+
+    @property
+    def exit_code(self) -> int:
+        """0 for PASS, 1 for FAIL and 3 for INCONCLUSIVE."""
+        return self.conclusion.result.exit_code
 
     @property
     def notes(self) -> tuple[str, ...]:
@@ -315,12 +307,6 @@ class Report:
     def stall(self) -> tuple[str, ...]:
         """The sentences of the `findings` about unanswered messages, and about the nodes and clients that have failed."""
         return tuple(note.sentence for note in self.findings if note.is_about_run)
-
-    @property
-    def problems(self) -> tuple[str, ...]:
-        """A clause for each problem in the `findings`, beginning with those of the run."""
-        notes = sorted(self.findings, key=lambda note: not note.is_about_run)
-        return tuple(dict.fromkeys(note.problem for note in notes if note.problem))
 
     @property
     def failed(self) -> tuple[Verdict, ...]:
@@ -343,67 +329,28 @@ class Report:
         return not self.unchecked and not self.unchecked_bytes
 
     @property
-    def exit_code(self) -> int:
-        """1 if a rule failed; 3 if there was nothing to check, or `is_strict` and not everything was checked; otherwise 0."""
-        if self.failed:
-            return 1
-        if self.is_empty or (self.is_strict and not self.is_fully_checked):
-            return 3
-        return 0
-
-    @property
     def sentence(self) -> str:
-        """The result in one sentence that names the file."""
+        """Which rules the file passes or violates, in one sentence that names it. `conclusion` has the result of the run."""
+        return f"{self._describe_rules(self.file)}."
+
+    def _describe_rules(self, file: str = "the file") -> str:
         if self.malformed == "own" and not self.failed:
-            return f"{self.file} has {plural(self.whole_lines, 'line')} in a format of your own, so the order is not tested."
-        sentence = describe_report(self._list_shown_rows(), self.file, self._terminal_facts)
-        return f"{sentence} {_STALE_COPY}" if self.may_be_stale and (self.is_empty or not self.is_brief) else sentence
+            return f"{file} has {plural(self.whole_lines, 'line')} in a format of your own, so the order is not tested"
+        rules = [_reword_for_terminal(verdict).to_json() for verdict in self.verdicts]
+        totals = pick_attributes(self, "size", "blocks", "rounds", "unchecked_bytes", "unanswered", "whole_lines", "last_round")
+        return describe_report(rules, totals, file)
 
     @property
-    def summary(self) -> Summary:
-        """The result without the name of the file."""
-        summary = summarize(self._list_shown_rows(), self._terminal_facts)
-        assert summary is not None
-        return summary
-
-    @property
-    def _terminal_facts(self) -> TerminalFacts | None:
-        return TerminalFacts(self.whole_lines, self.last_round > self.rounds) if self.is_brief else None
-
-    @property
-    def _shown_verdicts(self) -> tuple[Verdict, ...]:
-        return tuple(map(_reword_for_terminal, self.verdicts)) if self.is_brief else self.verdicts
-
-    def _list_shown_rows(self) -> list[Mapping[str, Any]]:
-        return list(replace(self, verdicts=self._shown_verdicts).to_json())
+    def details(self) -> tuple[PagePart, ...]:
+        """The text before the result: the rules or the answers, why they fail, the repairs and the notes."""
+        if self.failed_start:
+            return ()
+        return tuple(_describe_users_run(self) if self.may_be_custom else _describe_own_run(self))
 
     @property
     def page(self) -> tuple[PagePart, ...]:
-        """The text output: the rules, what they mean or why they fail, the repairs, and the closing sentence."""
-        if self.is_brief and self.outcome:
-            return tuple(_describe_outcome(self, [_make_row(verdict) for verdict in self._shown_verdicts]))
-        stall = (*self.stall, *_show_services(self.findings))
-        if self.is_empty:
-            return (*stall, *_end_with_answers(self))
-        rows = [_make_row(verdict) for verdict in self._shown_verdicts]
-        is_brief = self.is_brief and not self.failed
-        if self.failed:
-            parts = [*describe_failure(rows), *_describe_causes(self)]
-        else:
-            parts = [*describe_success(rows, self.unanswered, is_brief=is_brief)]
-        parts.extend(_describe_repairs(self))
-        if self.last_round > self.rounds and not self.failed and not is_brief:
-            parts.append(f"The last round is number {self.last_round:,}: rounds without messages are not in the file.")
-        parts.extend(_describe_notes(self.findings, is_brief=is_brief))
-        parts.extend(stall)
-        if self.exit_code == 3:
-            parts.append(STRICT_HINT)
-        parts.extend(_end_with_answers(self))
-        if self.is_brief and (last_line := _describe_reservations(self)):
-            parts.append(last_line)
-        if self.is_brief and self.may_be_stale:
-            parts.append(_STALE_COPY)
-        return tuple(parts)
+        """The text output. Its last lines are the result, its reason and the next step."""
+        return *self.details, *self.conclusion.page
 
     @property
     def causes(self) -> tuple[Diagnosis, ...]:
@@ -428,11 +375,11 @@ class Report:
                 yield counterexample.hint
 
     def to_json(self) -> Iterator[dict[str, Any]]:
-        """Yield one object per rule, then one with the overall verdict."""
+        """Yield one object per rule, then one with the result."""
         for verdict in self.verdicts:
             yield verdict.to_json()
         yield {
-            "verdict": {0: "PASS", 1: "FAIL", 3: "INCONCLUSIVE"}[self.exit_code],
+            **self.conclusion.to_json(),
             **pick_attributes(self, "file", "size", "blocks", "rounds", "sessions", "unchecked_bytes", "unanswered"),
             **({"failed_clients": self.failed_clients} if self.failed_clients else {}),
             **({"may_be_stale": True} if self.may_be_stale else {}),
@@ -442,90 +389,83 @@ class Report:
             "notes": [*self.notes, *self.stall],
             "causes": [pick_attributes(diagnosis, "cause", "what", "line", "file") for diagnosis in self.causes],
             "repairs": [pick_attributes(repair, "ts", "node", "start", "end", "kept") for repair in self.repairs],
-            **(_list_outcome_fields(self) if self.outcome else {}),
+            **(_list_fields_of_users_nodes(self) if self.may_be_custom else {}),
         }
 
 
-def _list_outcome_fields(report: Report) -> dict[str, Any]:
-    rules = [verdict.rule for verdict in report.verdicts if verdict.has_compared_nothing]
-    fields = pick_attributes(report, "outcome", "outcome_sentence", "outcome_so_far", "sentence_so_far", "older_lines")
-    return {**report.outcome_fields, **fields, "nothing_compared": rules}
+def _list_fields_of_users_nodes(report: Report) -> dict[str, Any]:
+    counts = dict(zip(report.client_names, report.message_counts, strict=True))
+    return {
+        "messages_by_client": counts if sum(counts.values()) == report.blocks else {},
+        "nothing_compared": [verdict.rule for verdict in report.verdicts if verdict.has_compared_nothing],
+        "older_lines": report.older_lines,
+    }
 
 
-def show_answers(report: Report, *, is_brief: bool = False) -> tuple[Table, ...]:
-    """Return the table of the five answers; nothing for votesync's own nodes, and for code that has not written the file.
-
-    With `is_brief`, as on a terminal, the questions that a file of the user's own format cannot answer share one row.
-    """
-    if report.conclusion is None or report.caveat or report.failed_start:
-        return ()
-    return (build_answer_table(report.conclusion.answers, report.conclusion.own_format if is_brief else ""),)
-
-
-def _end_with_answers(report: Report) -> Iterator[PagePart]:
-    """Yield the end of the text for a pipe. The last line is about the rules, unless that would misrepresent the run."""
-    for table in show_answers(report):
-        yield from (table, "")
-    yield report.sentence
-    fitting_outcomes = (Outcome.MISTAKE,) if report.failed else PASSES
-    may_hang = report.conclusion is not None and report.conclusion.word is Word.DONE_OR_HANGS
-    if may_hang or (report.outcome and report.outcome not in fitting_outcomes):
-        yield report.outcome_sentence
+def _describe_own_run(report: Report) -> Iterator[PagePart]:
+    """Yield what is shown of a run of votesync's own nodes: the rules, the repairs, and how the run stands."""
+    stall = (*report.stall, *_show_services(report.findings))
+    if report.is_empty:
+        yield from stall
+        return
+    rows = [_make_row(_reword_for_terminal(verdict)) for verdict in report.verdicts]
+    yield from (*describe_failure(rows), *_describe_causes(report)) if report.failed else describe_success(rows)
+    yield from _describe_repairs(report)
+    yield from _describe_notes(report.findings)
+    yield from stall
+    yield from filter(None, (report.caveat, report.sentence))
 
 
-def _describe_outcome(report: Report, rows: Sequence[RuleRow]) -> Iterator[PagePart]:
-    """Yield what a terminal shows of a run of the user's nodes: the details, the answers, and what to do next."""
-    if report.failed_start:
-        yield f"Not tested. {report.failed_start}"
-    else:
-        details = [*_describe_rules(report, rows), *_describe_findings(report)]
-        yield from details
-        if details and details[-1]:
-            yield ""
-        yield from show_conclusion(report, with_nodes=not any(note.stalled_seconds for note in report.findings))
-    yield from filter(None, (report.older_lines, *show_next_step(report.next_step)))
-    if report.may_be_stale:
-        yield _STALE_COPY
-
-
-def show_conclusion(report: Report, *, with_nodes: bool = True) -> tuple[PagePart, ...]:
-    """Return the idle nodes, the five answers and what follows from them, or else the outcome in one sentence."""
-    if report.conclusion and (table := show_answers(report, is_brief=True)):
-        nodes = show_idle_nodes(report.conclusion.idle_nodes if with_nodes else ())
-        return *nodes, *table, "", f"{report.conclusion.heading}."
-    return (report.outcome_sentence,)
-
-
-def _describe_rules(report: Report, rows: Sequence[RuleRow]) -> Iterator[PagePart]:
-    """Yield the broken rules, which give the exit code, with their lines. The answers say the rest, except to --strict."""
+def _describe_users_run(report: Report) -> Iterator[PagePart]:
+    """Yield what is shown of a run of the user's nodes: the broken rules with their lines, the notes, and the answers."""
+    conclusion = report.conclusion
+    details: list[PagePart] = []
     if report.failed:
-        if report.outcome != Outcome.NOT_FINISHED or report.is_strict:  # a run that stops leaves its last round open
-            yield report.sentence
-        yield from _describe_causes(report)
-    elif report.size and report.exit_code == 3:
-        yield from describe_success(rows, report.unanswered, is_brief=True)
-        yield STRICT_HINT
-    else:
-        yield from (f"{capitalize(row.remark)}." for row in rows if row.remark)
+        details += [report.sentence, *_describe_causes(report)]
+    elif conclusion.result is not Result.FAIL:
+        details += [f"{capitalize(verdict.remark)}." for verdict in report.verdicts if verdict.remark]
+    details += _describe_findings(report)
+    details += show_finding_lines(conclusion)
+    details += filter(None, [report.older_lines])
+    yield from details
+    if details and details[-1]:
+        yield ""
+    yield from show_answers(report, with_nodes=not any(note.stalled_seconds for note in report.findings))
+
+
+def show_finding_lines(conclusion: Conclusion) -> Iterator[PagePart]:
+    """Yield the last steps of the two nodes of a finding of the slow test."""
+    for finding in conclusion.findings:
+        if finding.lines:
+            yield from ("The last steps of the two nodes were:", Quote(finding.lines))
+
+
+def show_answers(report: Report, *, with_nodes: bool = True) -> tuple[PagePart, ...]:
+    """Return the idle nodes and the five answers; nothing for votesync's own nodes, and for code that has written nothing."""
+    conclusion = report.conclusion
+    if not report.may_be_custom or report.caveat or report.failed_start:
+        return ()
+    nodes = show_idle_nodes(conclusion.idle_nodes if with_nodes else ())
+    return *nodes, build_answer_table(conclusion.answers, conclusion.findings), ""
 
 
 def drop_false_leads(report: Report) -> list[Note]:
     """Return the notes, without the hints on a stall if a broken rule or an error has to be fixed first."""
     notes = list(report.findings)
-    if report.outcome == Outcome.MISTAKE or any(note.is_about_run and note.problem and note.separate_quote for note in notes):
+    has_mistake = any(finding.code is Code.BROKEN_RULE for finding in report.conclusion.findings)
+    if has_mistake or any(note.is_about_run and note.problem and note.separate_quote for note in notes):
         notes = [replace(note, table=None, quote=note.separate_quote) for note in notes]
         notes = [note for note in notes if not note.explains_pause or note.stalled_seconds or note.quote]
     return notes
 
 
 def _describe_findings(report: Report) -> Iterator[PagePart]:
-    """Yield the notes that add to the outcome."""
+    """Yield the notes that add to the answers."""
     notes = [note for note in drop_false_leads(report) if not note.is_in_outcome]
     yield from _describe_repairs(report)
     if not report.is_empty:
-        yield from _describe_notes(notes, is_brief=True)
-    is_duration_said = report.outcome == Outcome.NOT_FINISHED
-    yield from (note.sentence for note in notes if note.is_about_run and not (note.stalled_seconds and is_duration_said))
+        yield from _describe_notes(notes)
+    yield from (note.sentence for note in notes if note.is_about_run)
     yield from _show_services(notes)
 
 
@@ -534,22 +474,10 @@ def add_notes(report: Report, *notes: Note) -> Report:
     return replace(report, findings=(*report.findings, *notes))
 
 
-def _describe_reservations(report: Report) -> str:
-    """Return what a person must not miss besides the verdict; it may be empty."""
-    problems = list(report.problems)
-    if report.repairs:
-        file = "a copy of the file" if any(verdict.rule == "copies" for verdict in report.verdicts) else "the file"
-        damage = "changed" if any(repair.proves_change for repair in report.repairs) else "incomplete"
-        problems.append(f"{file} was {damage} and then repaired")
-    if report.failed or not problems:
-        return report.caveat
-    return f"But {', and '.join(problems)} (see above). {report.caveat}".rstrip()
-
-
-def _describe_notes(notes: Iterable[Note], *, is_brief: bool) -> Iterator[PagePart]:
+def _describe_notes(notes: Iterable[Note]) -> Iterator[PagePart]:
     """Yield the notes about the file and the evidence, each with its lines."""
     for note in notes:
-        if not note.is_about_run and not (is_brief and note.weight is Weight.REPETITION):
+        if not note.is_about_run and note.weight is not Weight.REPETITION:
             yield note.sentence
             if note.quote:
                 yield Quote(note.quote)
@@ -610,11 +538,11 @@ def _make_row(verdict: Verdict) -> RuleRow:
 
 
 def _describe_causes(report: Report) -> Iterator[PagePart]:
-    """Yield the first causes with the lines that show them, and then the advice."""
+    """Yield the first causes with the lines that show them."""
     causes = report.causes
     for diagnosis in causes[:MAX_SHOWN]:
         is_other_file = diagnosis.file not in ("", report.file)
-        what = diagnosis.on_terminal if report.is_brief and diagnosis.on_terminal else diagnosis.what
+        what = diagnosis.on_terminal or diagnosis.what
         yield f"\nIn {diagnosis.file}, {what}." if is_other_file else f"\n{capitalize(what)}."
         if diagnosis.quote:
             yield Quote(diagnosis.quote)
@@ -622,7 +550,6 @@ def _describe_causes(report: Report) -> Iterator[PagePart]:
             yield diagnosis.hint
     if len(causes) > MAX_SHOWN:
         yield f"\nNot shown: {plural(len(causes) - MAX_SHOWN, 'more cause')} (see --json)."
-    yield from show_next_step(report.advice)
     yield ""
 
 
@@ -637,10 +564,10 @@ def _describe_repairs(report: Report) -> Iterator[str]:
         is_today = moment.date() == datetime.now().astimezone().date()
         time = moment.strftime("%H:%M:%S" if is_today else "%Y-%m-%d %H:%M:%S")
         part = f"bytes {repair.start:,} to {repair.end:,}"
-        if report.is_brief and repair.lines:
+        if repair.lines:
             first, last = repair.lines
             part = f"line {first}" if first == last else f"lines {first} to {last}"
-        state = "incomplete" if report.is_brief and not repair.proves_change else "damaged"  # scripts look for this word
+        state = "damaged" if repair.proves_change else "incomplete"
         yield f"Node {repair.node} found {file} {state} at {time}, and repaired {part}."
         if repair.kept:
             yield f"  What it replaced is in {repair.kept}."

@@ -33,12 +33,10 @@ class RuleRow(NamedTuple):
     found_by: str
 
 
-def describe_success(rows: Sequence[RuleRow], unanswered: int, *, is_brief: bool) -> Iterator[PagePart]:
-    """Yield a row for each rule, the same in a few sentences unless it `is_brief`, and the evidence that is missing."""
+def describe_success(rows: Sequence[RuleRow]) -> Iterator[PagePart]:
+    """Yield a row for each rule, and the evidence that is missing."""
     yield Table(_COLUMNS, tuple((row.rule, row.status, _describe_rule(row)) for row in rows))
     yield ""
-    if not is_brief:
-        yield from _describe_findings(rows, unanswered)
     rules_by_needs = defaultdict[str, list[str]](list)
     for row in rows:
         if row.status != "NOT CHECKED":
@@ -66,28 +64,6 @@ def _describe_rule(row: RuleRow) -> str:
         return f"checked for only {row.checked_part}"
     needs = f"needs {row.needs}"
     return needs if len(needs) <= _DETAIL_WIDTH else "needs more evidence, see below"
-
-
-def _describe_findings(rows: Sequence[RuleRow], unanswered: int) -> Iterator[str]:
-    """Yield what a user wants to know about the messages, the order and the votes, each as far as it was checked."""
-    passed = {row.rule for row in rows if row.status == "PASS"}
-    partly = {row.rule: row.checked_part for row in rows if row.checked_part}
-    if {"no-loss", "no-duplicate"} <= passed:
-        yield f"Every {'acknowledged ' if unanswered else ''}message is in the file exactly once."
-    elif "no-duplicate" in partly:
-        yield f"The {partly['no-duplicate']} that could be checked are in the file exactly once."
-    if "order" in passed:
-        yield "Each round is in timestamp order."
-    elif "order" in partly:
-        yield "In each round, the messages that have a timestamp are in its order."
-    if {"majority", "one-writer"} <= passed:
-        yield "A majority voted for each round, and only the node with the permission wrote."
-        return
-    for rule in ("majority", "one-writer"):
-        if rule in passed:
-            yield f"{capitalize(RULES[rule].checks)}."
-        elif rule in partly:
-            yield f"In the {partly[rule]} that could be checked, {RULES[rule].checks}."
 
 
 def describe_failure(rows: Sequence[RuleRow]) -> Iterator[PagePart]:

@@ -28,10 +28,11 @@ from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs
 from votesync_cli.evidence.runs.verdicts import Row, RunVerdict
-from votesync_cli.notes import Note, Weight
+from votesync_cli.notes import Note, UnansweredMessage, Weight
 from votesync_cli.result import plural
 from votesync_cli.verify.check import Evidence, check, check_missing
 from votesync_cli.verify.client_starts import ClientStart, ClientStarts
+from votesync_cli.verify.conclusion import Result
 from votesync_cli.verify.history import Histories, read_histories
 from votesync_cli.verify.own_votes import select_own_votes
 from votesync_cli.verify.promises import RULES, VOTES
@@ -51,7 +52,7 @@ def check_with_own_votes(
     A file that is missing fails if the evidence proves that it had content.
     If the vote logs show a violation, they are read again, to check the file without the lines of another history.
     """
-    unanswered = find_unanswered(evidence.histories, run_evidence.observed_at)
+    unanswered = find_unanswered_of_run(run_evidence, evidence)
     absent = {message.block for message in unanswered if message.is_given_up}
     # A stop may free a lock, so that the other nodes still write what had hung until then.
     stalled = {message.block for message in unanswered if had_waited_long(message, run_evidence.stopped_at)}
@@ -69,6 +70,13 @@ def check_with_own_votes(
     return add_notes(report, *describe_run(run_evidence, unanswered)), evidence
 
 
+def find_unanswered_of_run(run_evidence: RunEvidence, evidence: Evidence) -> list[UnansweredMessage]:
+    """Return the messages without an answer, except for those that were sent before this run began."""
+    began_at = run_evidence.began_at
+    unanswered = find_unanswered(evidence.histories, run_evidence.observed_at)
+    return [message for message in unanswered if not 0 < message.sent_at < began_at]
+
+
 def _check_once(
     run_evidence: RunEvidence,
     evidence: Evidence,
@@ -81,7 +89,7 @@ def _check_once(
         report = check_missing(file, evidence)
         if report.failed:
             return report
-    if run_evidence.directory and not file.exists() and run_evidence.read_verdict().word == "FAIL":
+    if run_evidence.directory and not file.exists() and run_evidence.read_verdict().result is Result.FAIL:
         # Nothing can be checked, but the caller still has the earlier failure to show.
         return Report(str(file), size=0, blocks=0, rounds=0, sessions=0, seconds=0.0, verdicts=())
     run_evidence.require_file()
@@ -99,7 +107,7 @@ def add_earlier_failures(report: Report, run_verdict: RunVerdict) -> Report:
     A stored PASS is never added, because anybody can write one into an archive.
     """
     own = {verdict.rule for verdict in report.failed}
-    stored = [_parse_failure(row) for row in run_verdict.rows if "rule" in row and row.get("status") == "FAIL"]
+    stored = [_parse_failure(row) for row in run_verdict.verify if "rule" in row and row.get("status") == "FAIL"]
     earlier = [verdict for verdict in stored if verdict.rule not in own]
     verdicts = {verdict.rule: verdict for verdict in (*report.verdicts, *earlier)}
     diagnoses = (*report.diagnoses, *diagnose_violations(earlier)) if report.diagnoses else ()

@@ -209,7 +209,7 @@ class RunReader:
         Any other verdict has `is_outdated` in its totals if the file has grown since the check.
         """
         verdict = self.evidence.read_verdict()
-        if verdict.word == "FAIL":
+        if verdict.result == "FAIL":
             return verdict.rows
         if not self.evidence.directory:
             return []

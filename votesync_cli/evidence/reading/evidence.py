@@ -93,6 +93,12 @@ class RunEvidence:
         return self.file_history.checked_runs
 
     @property
+    def began_at(self) -> float:
+        """The Unix time at which the run began, or the last one if there is none now; 0 if that is not known."""
+        run = self.run or next(reversed(self.earlier_runs), None)
+        return run.started.timestamp() if run else 0.0
+
+    @property
     def is_live(self) -> bool:
         """Whether this is the current evidence of a project."""
         return self.project is not None

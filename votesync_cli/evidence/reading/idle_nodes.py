@@ -11,7 +11,6 @@ from votesync_cli.evidence.reading.following import read_file_stamp
 from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS, is_running_client
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.printed_errors import find_main_error
-from votesync_cli.verify.conclusion import read_conclusion
 from votesync_cli.verify.run_facts import IdleNode
 
 
@@ -41,7 +40,7 @@ def _read_idle_node(run_evidence: RunEvidence, node: ServiceState) -> IdleNode:
 
 def _recall_idle_nodes(run_evidence: RunEvidence) -> list[IdleNode]:
     """Return what a check saw while the nodes ran. A record has the times neither of the last write nor of printed lines."""
-    conclusion = read_conclusion(run_evidence.read_verdict_of_services().conclusion)
+    conclusion = run_evidence.read_verdict_of_services().conclusion
     nodes = []
     for row in conclusion.idle_nodes if conclusion else ():
         name, last_line, *error_lines = map(escape_for_terminal, (row.name, row.last_line, *row.error_lines))

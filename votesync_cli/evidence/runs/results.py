@@ -15,7 +15,7 @@ from votesync_cli.evidence.runs.prune import PruneCandidate
 from votesync_cli.evidence.runs.store import Run
 from votesync_cli.evidence.runs.verdicts import RunVerdict, read_verdict
 from votesync_cli.result import CommandResult, PagePart, Table, format_size
-from votesync_cli.verify.conclusion import read_conclusion
+from votesync_cli.verify.answers import FAILURES
 
 LARGE_TOTAL_BYTES = 2 * 1024**3  # if all runs together are larger, a note suggests pruning
 
@@ -41,23 +41,18 @@ class RunSummary:
         verdict = read_verdict(run.path)
         return cls(run, verdict, store.disk_size(run.path), newest is not None and run.name == newest.name)
 
-    @property
-    def word(self) -> str:
-        """What displays call the run; empty if it was never checked. The rules alone would misrepresent the user's nodes."""
-        conclusion = read_conclusion(self.verdict.conclusion)
-        return conclusion.word.value if conclusion else self.verdict.word
-
     def cells(self) -> tuple[str, ...]:
         """Return the row of this run."""
         run = self.run
         messages = "-" if run.messages is None else f"{run.messages:,}"
         state = f"{run.state}*" if run.missing else run.state
-        return (run.name, run.project, str(run.nodes), run.engine, state, messages, self.word or "-", format_size(self.size))
+        result = self.verdict.result or "-"
+        return (run.name, run.project, str(run.nodes), run.engine, state, messages, result, format_size(self.size))
 
     def to_json(self) -> dict[str, Any]:
         """Return the run as `runs --json` prints it."""
         facts = {key: value for key, value in self.run.to_json().items() if key not in _INTERNAL_KEYS}
-        words = {"verdict": self.verdict.word or None, "word": self.word or None}
+        words = {"verdict": self.verdict.result, "reason": self.verdict.conclusion and self.verdict.conclusion.reason}
         return {**facts, "state": self.run.state, **words, "bytes": self.size, "latest": self.latest}
 
 
@@ -156,7 +151,7 @@ def _describe_verdict(summary: RunSummary, file_size: int | None) -> str:
     verdict = summary.verdict
     if not verdict.to_json():
         return f"none: run {format_command('verify')}"
-    text = f"{summary.word}, by {verdict.by} at {verdict.at}"
+    text = f"{verdict.result}, by {verdict.by} at {verdict.at}"
     checked_size = next((row["size"] for row in verdict.verify if "size" in row), None)
     if checked_size is not None and file_size not in (None, checked_size):
         return f"{text}, when the file had {checked_size:,} bytes"
@@ -164,8 +159,8 @@ def _describe_verdict(summary: RunSummary, file_size: int | None) -> str:
 
 
 def _verdict_facts(verdict: RunVerdict) -> Iterator[tuple[str, str]]:
-    if conclusion := read_conclusion(verdict.conclusion):
-        yield "conclusion", conclusion.summary
+    if verdict.conclusion:
+        yield "reason", verdict.conclusion.clause
     rules = [row for row in verdict.verify if "rule" in row]
     for status in ("FAIL", "PASS", "NOT CHECKED"):
         names = [str(row["rule"]) for row in rules if row.get("status") == status]
@@ -173,11 +168,8 @@ def _verdict_facts(verdict: RunVerdict) -> Iterator[tuple[str, str]]:
             yield status, ", ".join(names)
     last = next((row for row in verdict.chaos if "seed" in row), None)
     if last is not None:
-        conclusion = read_conclusion(last)
-        word = conclusion.word if conclusion else last.get("verdict")
-        yield "chaos", f"{word}: seed {last['seed']}, {last.get('faults')} faults in {last.get('seconds')} s"
-        findings = *last.get("violations", ()), *last.get("inconclusive_reasons", ())
-        yield from (("chaos found", str(finding)) for finding in findings)
+        yield "chaos", f"{last.get('verdict')}: seed {last['seed']}, {last.get('faults')} faults in {last.get('seconds')} s"
+    yield from (("chaos found", finding.text) for finding in verdict.observations if finding.answer in FAILURES)
 
 
 def _evidence_rows(files: Sequence[tuple[str, int]]) -> Iterator[tuple[str, ...]]:

@@ -14,6 +14,8 @@ from typing import Any
 from votesync_cli.cluster.project.node_kinds import infer_kind_from_files
 from votesync_cli.cluster.project.spec import node_service_name, parse_node_service_name
 from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.verify.answers import Code, Finding, Question
+from votesync_cli.verify.conclusion import decide
 
 Record = dict[str, Any]
 Step = Callable[[Record, Path], None]  # changes a record, and may read the directory of its run
@@ -67,6 +69,9 @@ def _add_services(record: Record, run: Path) -> None:
 
 # --- verdict.json ---
 
+_PASSES = ("PASS", "ORDER NOT TESTED", "no-mistake", "order-not-tested")
+_CODE_OF_REPLY = {"no": "broken-rule", "probably not": "possible-loss", "not tested": "no-evidence", "yes": "passed"}
+
 
 def _mark_rows_of_grade(record: Record, _run: Path) -> None:
     """Before 0.7.0, the rows of `grade` had no `found_by`. Only they repeat the counterexample as their detail."""
@@ -76,25 +81,9 @@ def _mark_rows_of_grade(record: Record, _run: Path) -> None:
                 row.setdefault("found_by", "grade")
 
 
-def _add_delays_writes(record: Record, _run: Path) -> None:
-    """Up to 0.17.0, only the required delays show that `chaos` ran the test with slow nodes."""
-    for row in _list_rows(record, "chaos"):
-        match row:
-            case {"facts": {"chaos": dict(chaos)}}:
-                chaos.setdefault("delays_writes", chaos.get("required_delays", 0) > 0)
-
-
-def _name_broken_rules(record: Record, _run: Path) -> None:
-    """Up to 0.19.0, the clauses of the broken rules are a list. Up to 0.17.0, they also stand for the names of the rules."""
-    for row in (*_list_rows(record, "verify"), *_list_rows(record, "chaos")):
-        match row:
-            case {"facts": {"file": {"broken_rules": list(clauses)} as file}}:
-                file["broken_rules"] = dict(zip(file.pop("rule_names", clauses), clauses, strict=True))
-
-
 def _add_conclusion(record: Record, _run: Path) -> None:
     """0.18.0 stored only the conclusion of `chaos`. It holds unless `verify` has checked another file since, or found more."""
-    if record.get("conclusion"):
+    if record.get("conclusion") or "format" in record:
         return
     checked = _find_totals(record, "verify")
     match totals := _find_totals(record, "chaos"):
@@ -103,12 +92,44 @@ def _add_conclusion(record: Record, _run: Path) -> None:
                 record["conclusion"] = totals
 
 
-def _rename_findings_of_chaos(record: Record, _run: Path) -> None:
-    """Up to 0.19.0, the reasons for the verdict of `chaos` have other keys."""
-    for row in _list_rows(record, "chaos"):
-        for old, new in ("wrong", "violations"), ("doubts", "inconclusive_reasons"):
-            if old in row:
-                row[new] = row.pop(old)
+def _convert_result(record: Record, _run: Path) -> None:
+    """Up to 0.19.0, the `verdict` covered only the rules, and a `word` or an `outcome` said the rest.
+
+    What only `chaos` had seen was part of its own last row.
+    """
+    if "format" in record or not (totals := _find_totals(record, "verify") or _find_totals(record, "chaos")):
+        return
+    chaos = _find_totals(record, "chaos")
+    old = record.get("conclusion") or {}
+    seen = [_make_finding("keeps_running", "hang", text) for text in _list_failures_of_chaos(chaos)]
+    broken = [row["rule"] for row in _list_rows(record, "verify") if row.get("status") == "FAIL"]
+    found = [*seen, *(_make_finding("every_message", "broken-rule", f"the file violates {rule}") for rule in broken)]
+    for answer in old.get("answers", ()):
+        found.append(_make_finding(answer["question"], _CODE_OF_REPLY[answer["answer"]], answer["evidence"]))
+    for answer in chaos.get("answers", ()):
+        if answer["question"] == "one_writer":
+            code = {"no": "two-writers", "probably not": "possible-two-writers"}.get(answer["answer"])
+            seen.append(_make_finding("one_writer", code or _CODE_OF_REPLY[answer["answer"]], answer["evidence"]))
+    has_passed = old.get("word", old.get("outcome", "PASS")) in _PASSES and totals["verdict"] == "PASS"
+    has_passed = has_passed and not (totals.get("failed_clients") or totals.get("may_be_stale"))
+    found.append(_make_finding("keeps_running", "passed" if has_passed else "no-evidence", _describe_old_result(old, totals)))
+    conclusion = decide(map(Finding.from_json, found), [Question.RUNS] if not (has_passed and old) else [])
+    record["conclusion"] = conclusion.to_json() | {"idle_nodes": old.get("idle_nodes", [])}
+    record["observations"] = seen
+    record["observed_at"] = chaos.get("facts", {}).get("chaos", {}).get("ended_at", 0)
+
+
+def _list_failures_of_chaos(totals: Record) -> list[str]:
+    """Return the failures of the nodes, without the sentence on broken rules, which a check finds again."""
+    return [text.rstrip(".") for text in totals.get("wrong", ()) if " violates " not in text]
+
+
+def _describe_old_result(conclusion: Record, totals: Record) -> str:
+    return str(conclusion.get("heading") or f"an earlier release gave the verdict {totals['verdict']}")
+
+
+def _make_finding(question: str, code: str, text: str) -> Record:
+    return Finding.of(Question(question), Code(code), text).to_json()
 
 
 def _list_rows(record: Record, command: str) -> list[Record]:
@@ -122,5 +143,5 @@ def _find_totals(record: Record, command: str) -> Record:
 # The steps for each file. A step sees the results of those before it, so a new one goes to the end.
 _STEPS: dict[str, Sequence[Step]] = {
     "run.json": (_add_cut_logs, _add_node_kind, _add_services),
-    "verdict.json": (_mark_rows_of_grade, _add_delays_writes, _name_broken_rules, _add_conclusion, _rename_findings_of_chaos),
+    "verdict.json": (_mark_rows_of_grade, _add_conclusion, _convert_result),
 }

@@ -11,72 +11,81 @@ import hashlib
 import json
 import os
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import Path
 from typing import Any
 
 from votesync_cli.cluster.project.path_text import remove_directories
 from votesync_cli.cluster.project.project_files import write_file
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.upgrade import upgrade_record
+from votesync_cli.jsonlines import pick_attributes
+from votesync_cli.verify.answers import Finding, Reply
+from votesync_cli.verify.conclusion import Conclusion, Result, read_conclusion
 
 Row = dict[str, Any]  # a line that `verify` or `chaos` prints with --json
 
+FORMAT = 2  # of verdict.json
 _CHUNK_BYTES = 1024 * 1024
 # Once two nodes have written at the same time, that stays true. So a failure of this rule is kept even if the file changes.
 _RULE_ABOUT_NODES = "one-writer"
-_CONCLUSION_KEYS = ("word", "outcome", "outcome_sentence", "heading", "answers", "evidence", "idle_nodes")
+_CONCLUSION_KEYS = ("verdict", "reason", "sentence", "next_step", "answers", "findings", "idle_nodes")  # stored only once
 
 
 @dataclass(frozen=True, slots=True)
 class RunVerdict:
-    """What the checks of a run have found. The command `by` gave the verdict, at the time `at`."""
+    """What the checks of a run have found. The command `by` gave the `conclusion`, at the time `at`."""
 
     verify: Sequence[Row] = ()  # a row for each rule, and then one with the totals
     chaos: Sequence[Row] = ()
-    sha256: str = ""  # of the bytes that the rows of `verify` are about; empty if only their number is known
+    sha256: str = ""  # of the bytes that the rows of `verify` are about, if that is known
     by: str = ""
     at: str = ""
-    conclusion: Row = field(default_factory=dict)  # for `read_conclusion`; that of the last check, until the file changes
-    state_after_chaos: Row = field(default_factory=dict)  # the `RunState` on which the last check after `chaos` has rested
+    conclusion: Conclusion | None = None
+    observations: Sequence[Finding] = ()  # the findings of `chaos` that no later check can find again
+    observed_at: float = 0.0  # the Unix time at which that test ended
+    turns: int = 0  # of the nodes at the file, as the slow test has counted them
+    expected_messages: int | None = None  # the number of `--messages`, if these bytes have that many
 
     @property
-    def word(self) -> str:
-        """PASS, FAIL or INCONCLUSIVE, as the rules say; empty if the run was never checked."""
-        return str(_find_totals(self.rows or self.chaos).get("verdict", ""))
+    def result(self) -> Result | None:
+        """PASS, FAIL or INCONCLUSIVE; None if the run was never checked."""
+        return self.conclusion.result if self.conclusion else None
+
+    @property
+    def has_failures(self) -> bool:
+        """Whether a rule is broken or a test has proven a failure, which a later test with other faults does not undo."""
+        has_broken_rule = any(row.get("status") == "FAIL" for row in self.verify)
+        return has_broken_rule or any(finding.answer is Reply.NO for finding in self.observations)
 
     @property
     def rows(self) -> list[Row]:
-        """The verdict in the form of `verify --json`. If only `chaos` found a failure, that is a row of its own."""
-        chaos = _find_totals(self.chaos)
-        totals = _find_totals(self.verify) | self.conclusion
-        if chaos.get("verdict") != "FAIL" or totals.get("verdict") == "FAIL":
-            return [row | self.conclusion if "verdict" in row else row for row in self.verify]
-        findings = "; ".join(str(finding).rstrip(".") for finding in chaos.get("violations", ()))
-        failure = make_failure_row("chaos", f"with seed {chaos.get('seed')}: {findings}", "chaos")
-        return _join_rows([*_index_rules(self.verify).values(), failure], totals)
+        """The verdict in the form of `verify --json`."""
+        if self.conclusion is None:
+            return []
+        return [*_index_rules(self.verify).values(), _find_totals(self.verify) | self.conclusion.to_json()]
 
-    def with_check(self, command: str, rows: Iterable[Row], moment: datetime, sha256: str = "") -> RunVerdict:
-        """Return the verdict after one more check by `verify`, `grade` or `chaos`."""
-        new_rows = [row | {key: os.path.basename(row[key]) for key in row.keys() & {"file", "record"}} for row in rows]
-        if command != "chaos":
-            merged = replace(self, verify=self._merge_rules(new_rows, sha256), sha256=sha256)
-            if (merged.sha256, merged.word) != (self.sha256, self.word):
-                merged = replace(merged, conclusion={})
-        elif _find_totals(self.chaos).get("verdict") == "FAIL":
-            return self  # other faults say nothing about those that the cluster did not survive
-        else:
-            merged = replace(self, chaos=new_rows, conclusion=_pick_conclusion(_find_totals(new_rows)), state_after_chaos={})
-        if merged.word != _find_totals(new_rows).get("verdict") and merged.conclusion in ({}, self.conclusion):
-            return merged
-        return replace(merged, by=command, at=store.iso_time(moment))
+    def with_rules(self, rows: Iterable[Row], sha256: str = "") -> RunVerdict:
+        """Return the verdict after one more check of the bytes with this hash, which has these rows of `verify --json`."""
+        expected = self.expected_messages if sha256 == self.sha256 else None
+        return replace(self, verify=self._merge_rules(_shorten_paths(rows), sha256), sha256=sha256, expected_messages=expected)
 
-    def with_conclusion(self, conclusion: Row, moment: datetime) -> RunVerdict:
-        """Return the verdict with what `verify` has concluded from its last check."""
-        if conclusion["word"] == self.conclusion.get("word", self.word):
-            return replace(self, conclusion=conclusion)
-        return replace(self, conclusion=conclusion, by="verify", at=store.iso_time(moment))
+    def with_chaos(self, rows: Iterable[Row], observations: Iterable[Finding], turns: int, moment: datetime) -> RunVerdict:
+        """Return the verdict after one more test. Other faults say nothing about those that the nodes did not survive."""
+        failures = [finding for finding in self.observations if finding.answer is Reply.NO]
+        return replace(
+            self,
+            chaos=self.chaos if failures else _shorten_paths(rows),
+            observations=[*failures, *observations],
+            observed_at=moment.timestamp(),
+            turns=turns,
+        )
+
+    def with_conclusion(self, conclusion: Conclusion, command: str, moment: datetime) -> RunVerdict:
+        """Return the verdict with the result of the last check."""
+        return replace(self, conclusion=conclusion, by=command, at=store.iso_time(moment))
 
     def _merge_rules(self, rows: Sequence[Row], sha256: str) -> list[Row]:
         """Return the rows of a new check, with the earlier row in place of each one that knows less."""
@@ -93,14 +102,20 @@ class RunVerdict:
 
     def to_json(self) -> dict[str, Any]:
         """Return the contents of `verdict.json`; nothing if the run was never checked."""
-        head = {"verdict": self.word, "by": self.by, "at": self.at, "sha256": self.sha256}
-        body = {
-            "verify": self.verify,
-            "chaos": self.chaos,
-            "conclusion": self.conclusion,
-            "state_after_chaos": self.state_after_chaos,
+        if self.conclusion is None:
+            return {}
+        fields = {
+            "format": FORMAT,
+            "verdict": self.conclusion.result.value,
+            **pick_attributes(self, "by", "at", "sha256", "verify", "chaos", "observed_at", "turns", "expected_messages"),
+            "conclusion": self.conclusion.to_json(),
+            "observations": [finding.to_json() for finding in self.observations],
         }
-        return {key: value for key, value in {**head, **body}.items() if value}
+        return {key: value for key, value in fields.items() if value}
+
+
+def _shorten_paths(rows: Iterable[Row]) -> list[Row]:
+    return [row | {key: os.path.basename(row[key]) for key in row.keys() & {"file", "record"}} for row in rows]
 
 
 def make_failure_row(rule: str, what: str, found_by: str, moment: int | None = None) -> Row:
@@ -128,15 +143,15 @@ def _index_rules(rows: Sequence[Row]) -> dict[str, Row]:
 
 
 def _find_totals(rows: Sequence[Row]) -> Row:
-    return next((row for row in reversed(rows) if "verdict" in row), {})
+    return next((row for row in reversed(rows) if "rule" not in row), {})
 
 
 def _join_rows(rules: Sequence[Row], totals: Row) -> list[Row]:
     """Return the rows of the rules, followed by totals that agree with them."""
     failed = [row["rule"] for row in rules if row.get("status") == "FAIL"]
     unchecked = [row["rule"] for row in rules if row.get("status") == "NOT CHECKED"]
-    word = "FAIL" if failed else totals.get("verdict", "INCONCLUSIVE")
-    return [*rules, totals | {"verdict": word, "failed": failed, "not_checked": unchecked}]
+    counts = {key: value for key, value in totals.items() if key not in _CONCLUSION_KEYS}
+    return [*rules, counts | {"failed": failed, "not_checked": unchecked}]
 
 
 # --- on disk ---
@@ -145,17 +160,18 @@ def _join_rows(rules: Sequence[Row], totals: Row) -> list[Row]:
 def read_verdict(directory: Path) -> RunVerdict:
     """Return the verdict of the run in a directory. It is empty if `verdict.json` is missing or damaged."""
     data = upgrade_record(store.VERDICT, store.read_json(directory / store.VERDICT), directory)
-    verify = _select_rows(data.get("verify"))
     sha256, by, at = (str(data.get(key) or "") for key in ("sha256", "by", "at"))
-    chaos = _select_rows(data.get("chaos"))
-    fields = data.get("conclusion")
-    conclusion = _pick_conclusion(fields) if isinstance(fields, dict) else {}
-    state = data.get("state_after_chaos")
-    return RunVerdict(verify, chaos, sha256, by, at, conclusion, state if isinstance(state, dict) else {})
-
-
-def _pick_conclusion(totals: Row) -> Row:
-    return {key: totals[key] for key in _CONCLUSION_KEYS if key in totals}
+    verdict = RunVerdict(_select_rows(data.get("verify")), _select_rows(data.get("chaos")), sha256, by, at)
+    with suppress_and_log(KeyError, TypeError, ValueError):
+        verdict = replace(verdict, conclusion=read_conclusion(data.get("conclusion") or {}))
+        return replace(
+            verdict,
+            observations=[Finding.from_json(row) for row in _select_rows(data.get("observations"))],
+            observed_at=float(data.get("observed_at", 0)),
+            turns=int(data.get("turns", 0)),
+            expected_messages=int(data.get("expected_messages", 0)) or None,
+        )
+    return verdict
 
 
 def _select_rows(value: object) -> list[Row]:

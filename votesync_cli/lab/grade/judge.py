@@ -138,7 +138,7 @@ def _failed_rules(trial: Trial, promise: str) -> Iterator[FailureReport]:
                 suggests_deadlock = stall.is_silent and is_unexplained
                 failure_report = replace(failure_report, hint=EARLY_ANSWER_HINT, suggests_deadlock=suggests_deadlock)
             assert trial.report is not None  # it has the verdict
-            yield replace(failure_report, lines=(*failure_report.lines, ("verify", trial.report.summary.text)))
+            yield replace(failure_report, lines=(*failure_report.lines, ("verify", trial.report.sentence)))
 
 
 def _unanswered(trial: Trial, awaited: PhaseOutcome) -> Iterator[FailureReport]:

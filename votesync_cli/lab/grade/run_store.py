@@ -18,6 +18,8 @@ from votesync_cli.lab.grade.card import ScoreCard
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.promises import RULES
 from votesync_cli.lab.testbed import TemporaryCluster
+from votesync_cli.verify.answers import Finding
+from votesync_cli.verify.conclusion import NEEDS_MESSAGES, decide
 from votesync_cli.verify.verdict import Report
 
 
@@ -41,7 +43,10 @@ class RunStore:
                 rows = _verdict_rows(report, broken)
                 if origin:
                     rows[-1]["origin_mono"] = origin
-                write_verdict(run.path, RunVerdict().with_check("grade", rows, store.now()), [cluster.directory])
+                failures = [Finding.of_broken_rule(row["rule"], row["detail"]) for row in rows if row.get("status") == "FAIL"]
+                conclusion = decide([*failures, *(report.conclusion.findings if report else ())], NEEDS_MESSAGES)
+                verdict = RunVerdict().with_rules(rows).with_conclusion(conclusion, "grade", store.now())
+                write_verdict(run.path, verdict, [cluster.directory])
                 return Path(shutil.move(run.path, tempfile.mkdtemp(dir=self._scratch), copy_function=copy_file))
         return None
 
@@ -81,4 +86,4 @@ def _verdict_rows(report: Report | None, broken: Mapping[str, FailureReport]) ->
             rows.append(make_failure_row(promise, failure_report.what, "grade", failure_report.moment))
     # The nodes may have written more before the run was recorded, so a later check need not find these failures again.
     rows = [row | {"found_by": "grade"} if row["status"] == "FAIL" else row for row in rows]
-    return [*rows, summary | {"verdict": "FAIL"}]
+    return [*rows, summary]

@@ -17,7 +17,8 @@ from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.lab.live.hub import EventHub
 from votesync_cli.lab.live.runner import CommandCancelled
 from votesync_cli.lab.live.watch import ClusterWatcher
-from votesync_cli.verify.conclusion import Outcome
+from votesync_cli.verify.answers import Code
+from votesync_cli.verify.conclusion import Result
 from votesync_cli.views.timeline.page import describe_verdict
 
 PAUSE_FACTOR = 15  # the pause after a check, as a multiple of its processor time
@@ -97,7 +98,7 @@ class FileChecker(threading.Thread):
             self._publish_outdated(f"Not checked: {reason}")
             return
         self._verdict = verdict
-        self._is_unfinished = rows[-1].get("outcome") == Outcome.NOT_FINISHED
+        self._is_unfinished = verdict["verdict"] == Result.INCONCLUSIVE
         self._checked_at = time.strftime("%H:%M:%S")
         self._reason = ""
         self._hub.publish("violations", self._locate_violations(rows))
@@ -118,7 +119,7 @@ class FileChecker(threading.Thread):
         """Return each broken rule at the round that its counterexample names, or else at the present."""
         feed = self._watcher.feed
         violations = []
-        is_mistake = rows[-1].get("outcome", Outcome.MISTAKE) == Outcome.MISTAKE  # another format or a hang breaks no promise
+        is_mistake = any(each["code"] == Code.BROKEN_RULE for each in rows[-1]["findings"])  # unlike another format or a hang
         for row in rows:
             if row.get("status") != "FAIL" or not is_mistake:
                 continue

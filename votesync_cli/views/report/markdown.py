@@ -42,12 +42,10 @@ def code_block(lines: str) -> str:
 
 def _blocks(model: RunReport) -> Iterator[str]:
     word, sentence = tables.build_headline(model)
-    outcome = "" if model.verdict and model.verdict.caveat else tables.describe_outcome(model)  # the story ends with a caveat
     yield f"# votesync report: {escape_markdown(model.title)}"
     yield from map(escape_markdown, model.story)
-    yield f"**{word}.** {escape_markdown(outcome or sentence)}"
+    yield f"**{word}.** {escape_markdown(sentence)}"
     yield from map(markdown_table, tables.list_answer_tables(model))
-    yield escape_markdown(sentence) if outcome else ""
     yield from (f"*{escape_markdown(note)}*" for note in model.notes)
     if model.outages or model.fault_spans:
         yield "## Delays" if model.has_only_delays and not model.outages else "## Outages and faults"

@@ -151,18 +151,6 @@ class RunReport:
         span = self.busy[1] - self.busy[0]
         return self.messages / span * 1e6 if span > 0 and self.messages else None
 
-    def reword_for_people(self) -> RunReport:
-        """Return it with the verdict in the words of `verify` on a terminal. Scripts read blocks and bytes."""
-        if self.verdict is None:
-            return self
-        verdict = replace(self.verdict, is_brief=True)
-        reworded = {self.verdict.summary.text: verdict.summary.text}
-        story = [reworded.get(sentence, sentence) for sentence in self.story]
-        if verdict.outcome:  # the headline already has the caveat and the notes of the outcome
-            repeated = {verdict.caveat, *(note.sentence for note in verdict.findings if note.is_in_outcome)}
-            story = [sentence for sentence in story if sentence not in repeated]
-        return replace(self, verdict=verdict, story=tuple(story))
-
     def to_json(self) -> Iterator[dict[str, Any]]:
         """Yield the report as one JSON object, without the diagrams."""
         values = _to_json_value(replace(self, verdict=None))

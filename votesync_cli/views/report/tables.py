@@ -15,8 +15,10 @@ from typing import NamedTuple
 from votesync_cli.evidence.votelog.recording import session_sort_key
 from votesync_cli.evidence.votelog.text import format_duration, format_round_duration
 from votesync_cli.result import Table, plural
+from votesync_cli.verify.conclusion import Result
 from votesync_cli.verify.promises import promise_of
-from votesync_cli.verify.verdict import Report, Status, Verdict, show_answers, show_conclusion
+from votesync_cli.verify.verdict import Status, Verdict, show_answers
+from votesync_cli.verify.wording import capitalize
 from votesync_cli.views.report.clients import ClientStats, Overtaken
 from votesync_cli.views.report.event_rows import omit_refused_input
 from votesync_cli.views.report.highlights import Highlight
@@ -57,42 +59,17 @@ class ShortenedTable(NamedTuple):
 
 
 def build_headline(model: RunReport) -> tuple[str, str]:
-    """Return the word for the run, and an explanation. For people, that of the user's nodes is their outcome."""
+    """Return the result of the run, and its reason."""
     verdict = model.shown_verdict
     if verdict is None:
-        return "NOT CHECKED", model.missing.get("file", "Nothing was checked.")
-    word = _choose_outcome_word(verdict)
-    if verdict.outcome and verdict.is_brief:
-        return word, describe_outcome(model)
-    if verdict.may_be_stale and verdict.is_brief and not verdict.is_empty:  # only then the sentence does not say it
-        return word, f"{verdict.sentence} This copy of the swarm's file may be stale."
-    return word, verdict.sentence
+        return Result.INCONCLUSIVE.value, model.missing.get("file", "Nothing was checked.")
+    return verdict.verdict, f"{capitalize(verdict.conclusion.clause)}."
 
 
-def _choose_outcome_word(verdict: Report) -> str:
-    """Return the word of the conclusion. For votesync's own nodes, the rules decide, and a PASS says what was not checked."""
-    if verdict.conclusion:
-        return verdict.conclusion.word.value
-    if verdict.exit_code:
-        return "FAIL" if verdict.failed else "NOT CHECKED"
-    if verdict.unanswered or verdict.failed_clients:
-        return "UNFINISHED"
-    if verdict.unchecked:
-        return f"PASS, {plural(len(verdict.unchecked), 'rule')} not checked"
-    return f"PASS, {plural(verdict.unchecked_bytes, 'byte')} not checked" if verdict.unchecked_bytes else "PASS"
-
-
-def describe_outcome(model: RunReport) -> str:
-    """Return what follows from the answers about the user's nodes, and what to do next; "" for other nodes."""
-    verdict = model.verdict
-    if not (verdict and verdict.outcome):
-        return ""
-    return " ".join(filter(None, (str(show_conclusion(verdict)[-1]), verdict.older_lines, verdict.next_step)))
-
-
-def list_answer_tables(model: RunReport, *, is_brief: bool = False) -> tuple[Table, ...]:
+def list_answer_tables(model: RunReport) -> tuple[Table, ...]:
     """Return the table of the five answers, if the nodes are the user's."""
-    return show_answers(model.verdict, is_brief=is_brief) if model.verdict else ()
+    parts = show_answers(model.verdict, with_nodes=False) if model.verdict else ()
+    return tuple(part for part in parts if isinstance(part, Table))
 
 
 def rules_table(model: RunReport) -> Table:

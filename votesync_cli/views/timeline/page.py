@@ -20,8 +20,7 @@ from votesync_cli.evidence.votelog.text import shorten_text
 from votesync_cli.evidence.votelog.timing import RoundSpan
 from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.verify.answers import build_answer_table
-from votesync_cli.verify.conclusion import Word, read_conclusion
-from votesync_cli.verify.summary import TerminalFacts, summarize
+from votesync_cli.verify.conclusion import read_conclusion
 from votesync_cli.views.timeline.diagram import ARROW_KINDS, Arrow, Bar, DiagramPoint, Timeline
 from votesync_cli.views.timeline.modules import join_modules
 
@@ -153,25 +152,19 @@ def _flatten_bars(bars: Iterable[Bar], start: int) -> list[int]:
 def describe_verdict(rows: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None:
     """Convert the rows of `verify --json` for the page: a sentence, and a line per rule. Return None if there is no verdict."""
     rules = [(row["status"], row["rule"], row.get("needs") or row["detail"]) for row in rows if "rule" in row]
-    summary = summarize(rows, TerminalFacts())
-    if summary is None:
+    totals: Mapping[str, Any] = next((row for row in reversed(rows) if "verdict" in row), {})
+    conclusion = read_conclusion(totals)
+    if conclusion is None:
         return None
-    if any(row.get("is_outdated") for row in rows):
-        return OUTDATED_VERDICT | {"before": f"Earlier: {summary.text}", "rules": rules}
+    if totals.get("is_outdated"):
+        return OUTDATED_VERDICT | {"before": f"Earlier: {conclusion.sentence}", "rules": rules}
     first_failed = next((row for row in rows if row.get("status") == "FAIL"), {})
     locations = (first_failed.get("counterexample") or {}).get("places", ())
     quotes = [(f"{place.get('source', 'line')} {place.get('line') or ''}", _describe_quote(place)) for place in locations]
-    verdict = {"verdict": summary.verdict, "text": summary.text, "rules": rules, "quotes": quotes}
-    return verdict | _describe_answers(rows[-1])
-
-
-def _describe_answers(totals: Mapping[str, Any]) -> dict[str, Any]:
-    """Return what takes the place of the rules for the user's nodes; nothing for other nodes."""
-    conclusion = read_conclusion(totals)
-    if conclusion is None:
-        return {}
-    verdict = conclusion.word.value if conclusion.word in (Word.PASS, Word.FAIL) else "INCONCLUSIVE"
-    return {"verdict": verdict, "text": conclusion.summary, "answers": build_answer_table(conclusion.answers).rows}
+    verdict = {"verdict": conclusion.result.value, "text": conclusion.sentence, "rules": rules, "quotes": quotes}
+    if "messages_by_client" in totals:  # for the user's nodes, the answers take the place of the rules
+        return verdict | {"answers": build_answer_table(conclusion.answers, conclusion.findings).rows}
+    return verdict
 
 
 def _describe_quote(place: Mapping[str, Any]) -> str:

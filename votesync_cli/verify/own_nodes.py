@@ -1,0 +1,52 @@
+"""Finds the answers to the five questions about a run of votesync's own nodes, whose rules have evidence. Does no I/O.
+
+Such a cluster is a service: it has no end, and it goes on while a minority of its nodes is down.
+"""
+
+from __future__ import annotations
+
+from votesync_cli.result import plural
+from votesync_cli.verify.answers import Code, Finding, Question
+from votesync_cli.verify.promises import RULES
+from votesync_cli.verify.questions import Findings, check_expected_count, check_writers, on_messages, on_run
+from votesync_cli.verify.run_facts import FileFacts, RunFacts
+
+# The rules that would show a lost or a repeated message, the strongest first, and what each compares the file with.
+_WITNESSES = {"no-loss": "the clients' histories", "agreement": "the nodes' journals", "session-order": "their numbers"}
+_RULE_OF_QUESTION = {Question.WRITERS: "one-writer", Question.ORDER: "order", Question.FORMAT: "framing"}
+
+
+def check_own_nodes(facts: RunFacts) -> Findings:
+    """Yield the findings on all questions, except for broken rules and failed services, which any nodes can have."""
+    file = facts.file
+    chaos = facts.chaos
+    if facts.state.write_obstacle:
+        yield on_run(Code.CANNOT_WRITE, facts.state.write_obstacle)
+    if chaos and chaos.tested:
+        yield on_run(Code.PASSED, f"the nodes recovered from {plural(chaos.tested, chaos.noun)} under load")
+    else:
+        yield on_run(Code.PASSED, "nothing has crashed")
+    yield from check_expected_count(facts, has_ended=not facts.state.running_clients and not chaos)
+    yield _check_messages(file)
+    for rule in file.failed_rules:
+        if rule not in file.broken_rules:  # these nodes have one format, and end each round
+            yield Finding.of_broken_rule(rule, RULES[rule].failure)
+    for question, rule in _RULE_OF_QUESTION.items():
+        if question is Question.WRITERS and chaos and chaos.delays_writes:
+            yield from check_writers(facts)
+        elif rule in file.passed_rules:
+            yield Finding.of(question, Code.PASSED, RULES[rule].checks)
+        elif rule in file.unchecked_rules:
+            yield Finding.of(question, Code.NO_EVIDENCE, f"the evidence does not cover the whole file for {rule}")
+
+
+def _check_messages(file: FileFacts) -> Finding:
+    """Return the evidence by which a lost or a repeated message would have shown."""
+    if not file.messages:
+        return on_messages(Code.EMPTY_FILE, "the file is empty, so there is nothing to check")
+    text = f"each message is in the file once ({file.messages:,} in all)"
+    if rule := next((rule for rule in _WITNESSES if rule in file.passed_rules), None):
+        return on_messages(Code.PASSED, f"{text}, as {_WITNESSES[rule]} show")
+    if rule := next((rule for rule in _WITNESSES if rule in file.partly_checked_rules), None):
+        return on_messages(Code.PASSED, f"{text}, as {_WITNESSES[rule]} show for {file.partly_checked_rules[rule]}")
+    return on_messages(Code.NO_EVIDENCE, f"neither histories nor journals show whether {file.content} are all")
