@@ -75,7 +75,7 @@ def report(
     project = read_project(global_options) if run is None and isinstance(subject, Path) else subject  # as after `down`
     hosts = check_hosts_file(global_options, project) if isinstance(project, ComposeProject) else HostsFile()
     with open_run_evidence(global_options, subject, overrides, wait_seconds=ROUND_END_WAIT_SECONDS) as run_evidence:
-        model = compute_report(run_evidence, may_be_stale=hosts.check_copy(run_evidence.size))
+        model = compute_report(run_evidence, may_be_stale=hosts.check_copy(run_evidence.size), run=str(run or ""))
     if html is None and markdown is None and not global_options.json:
         is_archive = run is not None and run.is_file()
         has_own_votes = run is None and votes is not None
@@ -92,9 +92,9 @@ def report(
     return CommandResult((*model.story, *list_answer_tables(model), *result), list(model.to_json()))
 
 
-def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False) -> RunReport:
+def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False, run: str = "") -> RunReport:
     """Read the evidence, check the file, and compute the report. Raises: Inconclusive if there is nothing at all, OSError."""
-    run_evidence, verdict, histories = _check_for_report(run_evidence, may_be_stale=may_be_stale)
+    run_evidence, verdict, histories = _check_for_report(run_evidence, run, may_be_stale=may_be_stale)
     reader = RunReader(run_evidence)
     run_evidence = reader.evidence
     index = reader.index_votes()
@@ -129,10 +129,13 @@ def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False) -> 
     return replace(model, story=(*other_parts, *model.story, *stall, *caveat), own_lines=own_lines)
 
 
-def _check_for_report(found: RunEvidence, *, may_be_stale: bool) -> tuple[RunEvidence, Report | None, Histories | None]:
+def _check_for_report(
+    found: RunEvidence, run: str, *, may_be_stale: bool
+) -> tuple[RunEvidence, Report | None, Histories | None]:
     """Return what the report needs of the check. The checker's copy of the votes is large, and is not among that."""
     found = replace(found, file=project_files.relative_to_cwd(found.file))  # the report is read on other machines
-    options = CheckOptions(saves="if it differs", request=Request(is_about_run=True), keeps_logs=True)  # `runs` must agree
+    # The result is saved, so that `runs` does not contradict the report.
+    options = CheckOptions(saves="if it differs", request=Request(is_about_run=True, run=run), keeps_logs=True)
     try:
         checked = check_run(found, options)
     except (Inconclusive, FileNotFoundError):  # there is no file, and no proof that there was one

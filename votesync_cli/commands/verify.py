@@ -78,7 +78,7 @@ def verify(
     if strict and self_test:
         raise UsageError("--strict and --self-test cannot be combined.", "Omit one of them.")
     overrides = EvidenceOverrides(history, votes, journals).validated(EnvironmentFault)
-    request = Request(messages, strict, is_about_run=run is not None)
+    request = Request(messages, strict, is_about_run=run is not None, run=str(run or ""))
     options = CheckOptions(target, request=request, show_progress=partial(_show_progress, global_options))
     other_project = find_other_project(global_options, target) if target is not None else None
     if other_project is not None:

@@ -48,6 +48,7 @@ class Request(NamedTuple):
     expected_messages: int | None = None
     is_strict: bool = False
     is_about_run: bool = False  # and not about the file as it is now, so failures that earlier checks have found count too
+    run: str = ""  # the value of --run, for a suggested command
     can_advise: bool = True  # commands that are suggested would work
 
 
@@ -109,7 +110,8 @@ def add_result(report: Report, run_evidence: RunEvidence, evidence: Evidence, re
     report = apply_facts(report, facts)
     if evidence.may_be_custom and not facts.untested_code:
         report = replace(report, older_lines=describe_older_lines(report, run_evidence, evidence))
-    return add_next_step(report, _choose_next_step(report, facts, run_evidence) if request.can_advise else report.advice)
+    step = _choose_next_step(report, facts, run_evidence, request.run) if request.can_advise else report.advice
+    return add_next_step(report, step)
 
 
 def apply_facts(report: Report, facts: RunFacts) -> Report:
@@ -139,26 +141,26 @@ def _recall_observations(verdict: RunVerdict, run_evidence: RunEvidence, request
     return [finding for finding in verdict.observations if request.is_about_run and finding.answer is Reply.NO]
 
 
-def advise_on_count(facts: RunFacts, run_argument: str = "") -> str:
+def advise_on_count(facts: RunFacts, run: str = "") -> str:
     """Return the command that passes a run which has stopped, if all that it lacks is the number of messages; otherwise ""."""
     count = count_written(facts)
-    if facts.expected_messages or not count or decide_outcome(facts).reason in (Code.STILL_RUNNING, Code.PASSED):
-        return ""
-    if not (facts.state.idle_nodes or facts.state.stalled_seconds or facts.state.is_past or has_run_ended(facts)):
+    state = facts.state
+    has_stopped = state.idle_nodes or state.stalled_seconds or state.is_past or has_run_ended(facts)
+    if facts.expected_messages or not (count and has_stopped):
         return ""
     if decide_outcome(facts._replace(expected_messages=count)).result is not Result.PASS:
         return ""
-    return NextStep("If that is all, run:", format_command_line(f"verify {run_argument}--messages {count}"))
+    option = f"--run {quote_word(run)} " if run else ""
+    return NextStep("If that is all, run:", format_command_line(f"verify {option}--messages {count}"))
 
 
-def _choose_next_step(report: Report, facts: RunFacts, run_evidence: RunEvidence) -> str:
+def _choose_next_step(report: Report, facts: RunFacts, run_evidence: RunEvidence, run: str) -> str:
     """Return the one step that would decide an inconclusive result, undo a failure, or test more than this check has."""
     conclusion = report.conclusion
     project = run_evidence.project
     if report.advice or facts.is_only_text:
         return report.advice
-    run_argument = f"--run {quote_word(run_evidence.run.name)} " if run_evidence.run and not project else ""
-    if conclusion.result is Result.INCONCLUSIVE and (step := advise_on_count(facts, run_argument)):
+    if conclusion.result is Result.INCONCLUSIVE and (step := advise_on_count(facts, run)):
         return step
     if project is None:
         return ""
