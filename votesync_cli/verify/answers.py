@@ -28,7 +28,6 @@ TITLES = {
 }
 # A rule that is not listed is about the messages.
 _QUESTION_OF_RULE = {
-    "framing": Question.FORMAT,
     "one-writer": Question.WRITERS,
     **dict.fromkeys(("order", "session-order", "real-time", "majority"), Question.ORDER),
 }

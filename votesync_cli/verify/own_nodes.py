@@ -30,7 +30,7 @@ def check_own_nodes(facts: RunFacts) -> Findings:
     yield _check_messages(file)
     for rule in file.failed_rules:
         if rule not in file.broken_rules:  # these nodes have one format, and end each round
-            yield Finding.of_broken_rule(rule, RULES[rule].failure)
+            yield Finding.of(Question.FORMAT if rule == "framing" else Question.MESSAGES, Code.BROKEN_RULE, RULES[rule].failure)
     for question, rule in _RULE_OF_QUESTION.items():
         if question is Question.WRITERS and chaos and chaos.delays_writes:
             yield from check_writers(facts)

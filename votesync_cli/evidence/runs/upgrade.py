@@ -7,14 +7,14 @@ the names of files and keys, since those of a release never change.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
 from votesync_cli.cluster.project.node_kinds import infer_kind_from_files
 from votesync_cli.cluster.project.spec import node_service_name, parse_node_service_name
 from votesync_cli.debug_log import suppress_and_log
-from votesync_cli.verify.answers import Code, Finding, Question
+from votesync_cli.verify.answers import Answer, Code, Finding, Question, Reply, read_answers
 from votesync_cli.verify.conclusion import decide
 
 Record = dict[str, Any]
@@ -70,7 +70,12 @@ def _add_services(record: Record, run: Path) -> None:
 # --- verdict.json ---
 
 _PASSES = ("PASS", "ORDER NOT TESTED", "no-mistake", "order-not-tested")
-_CODE_OF_REPLY = {"no": "broken-rule", "probably not": "possible-loss", "not tested": "no-evidence", "yes": "passed"}
+# The codes for an old "no" and an old "probably not".
+_CODES_OF_QUESTION = {
+    Question.RUNS: (Code.HANG, Code.POSSIBLE_HANG),
+    Question.WRITERS: (Code.TWO_WRITERS, Code.POSSIBLE_TWO_WRITERS),
+    Question.FORMAT: (Code.OTHER_FORMAT, Code.POSSIBLE_LOSS),
+}
 
 
 def _mark_rows_of_grade(record: Record, _run: Path) -> None:
@@ -99,41 +104,45 @@ def _convert_result(record: Record, _run: Path) -> None:
     """
     if "format" in record or not (totals := _find_totals(record, "verify") or _find_totals(record, "chaos")):
         return
-    chaos = _find_totals(record, "chaos")
     old = record.get("conclusion") or {}
-    seen = [_make_finding("keeps_running", "hang", text) for text in _list_failures_of_chaos(chaos)]
-    broken = [row["rule"] for row in _list_rows(record, "verify") if row.get("status") == "FAIL"]
-    found = [*seen, *(_make_finding("every_message", "broken-rule", f"the file violates {rule}") for rule in broken)]
-    for answer in old.get("answers", ()):
-        found.append(_make_finding(answer["question"], _CODE_OF_REPLY[answer["answer"]], answer["evidence"]))
-    for answer in chaos.get("answers", ()):
-        if answer["question"] == "one_writer":
-            code = {"no": "two-writers", "probably not": "possible-two-writers"}.get(answer["answer"])
-            seen.append(_make_finding("one_writer", code or _CODE_OF_REPLY[answer["answer"]], answer["evidence"]))
-    has_passed = old.get("word", old.get("outcome", "PASS")) in _PASSES and totals["verdict"] == "PASS"
-    has_passed = has_passed and not (totals.get("failed_clients") or totals.get("may_be_stale"))
-    found.append(_make_finding("keeps_running", "passed" if has_passed else "no-evidence", _describe_old_result(old, totals)))
-    conclusion = decide(map(Finding.from_json, found), [Question.RUNS] if not (has_passed and old) else [])
+    seen: list[Finding] = []
+    with suppress_and_log(AttributeError, KeyError, TypeError, ValueError):  # the rules still have their verdict
+        chaos = _find_totals(record, "chaos")
+        seen += _list_observations(chaos)
+        record["observed_at"] = chaos.get("facts", {}).get("chaos", {}).get("ended_at", 0)
+    broken = [str(row["rule"]) for row in _list_rows(record, "verify") if row.get("status") == "FAIL"]
+    found = [*seen, *(Finding.of_broken_rule(rule, f"the file violates {rule}") for rule in broken)]
+    found += map(_convert_answer, read_answers(old.get("answers", ())))
+    has_passed = totals["verdict"] == "PASS" and old.get("word", old.get("outcome", "PASS")) in _PASSES
+    code = Code.PASSED if has_passed and not totals.get("may_be_stale") else Code.NO_EVIDENCE
+    if totals.get("failed_clients") or (totals["verdict"] == "FAIL" and not any(each.answer is Reply.NO for each in found)):
+        code = Code.CRASH if totals.get("failed_clients") else Code.BROKEN_RULE
+    text = f"an earlier release said: {old.get('heading') or totals['verdict']}"
+    conclusion = decide([*found, Finding.of(Question.RUNS, code, text)], [Question.RUNS])
     record["conclusion"] = conclusion.to_json() | {"idle_nodes": old.get("idle_nodes", [])}
-    record["observations"] = seen
-    record["observed_at"] = chaos.get("facts", {}).get("chaos", {}).get("ended_at", 0)
+    record["observations"] = [finding.to_json() for finding in seen]
 
 
-def _list_failures_of_chaos(totals: Record) -> list[str]:
-    """Return the failures of the nodes, without the sentence on broken rules, which a check finds again."""
-    return [text.rstrip(".") for text in totals.get("wrong", ()) if " violates " not in text]
+def _list_observations(chaos: Record) -> Iterator[Finding]:
+    """Yield what an old last row of `chaos` says on the nodes. A check finds the broken rules again."""
+    writers = [each for each in read_answers(chaos.get("answers", ())) if each.question is Question.WRITERS]
+    yield from map(_convert_answer, writers)
+    for text in chaos.get("wrong", ()):
+        if " violates " not in text and not any(text in each.evidence for each in writers):
+            yield Finding.of(Question.RUNS, Code.CRASH if "exited unexpectedly" in text else Code.HANG, text.rstrip("."))
 
 
-def _describe_old_result(conclusion: Record, totals: Record) -> str:
-    return str(conclusion.get("heading") or f"an earlier release gave the verdict {totals['verdict']}")
-
-
-def _make_finding(question: str, code: str, text: str) -> Record:
-    return Finding.of(Question(question), Code(code), text).to_json()
+def _convert_answer(answer: Answer) -> Finding:
+    no, doubt = _CODES_OF_QUESTION.get(answer.question, (Code.BROKEN_RULE, Code.POSSIBLE_LOSS))
+    if answer.question is Question.RUNS and "crashed" in answer.evidence:
+        no = Code.CRASH
+    codes = {Reply.NO: no, Reply.PROBABLY_NOT: doubt, Reply.NOT_TESTED: Code.NO_EVIDENCE, Reply.YES: Code.PASSED}
+    return Finding.of(answer.question, codes[answer.answer], answer.evidence)
 
 
 def _list_rows(record: Record, command: str) -> list[Record]:
-    return [row for row in record.get(command) or () if isinstance(row, dict)]
+    rows = record.get(command)
+    return [row for row in rows if isinstance(row, dict)] if isinstance(rows, list) else []
 
 
 def _find_totals(record: Record, command: str) -> Record:

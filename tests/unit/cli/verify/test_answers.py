@@ -1,4 +1,4 @@
-"""The five answers about a run of the user's nodes, and the outcome that follows from them."""
+"""The five answers about a run of the user's nodes, and the result that follows from them."""
 
 import pytest
 
@@ -29,100 +29,126 @@ LOCK = make_report(NOTHING_COMPARED, NUMBERED, rounds=4, **EVEN)
 NO_SEPARATORS = make_report(UNCHECKED, NUMBERED, UNENDED, rounds=0, **EVEN)
 OWN_FORMAT = make_report(UNFRAMED, UNCHECKED, blocks=0, rounds=0, sessions=0, whole_lines=4, malformed="unread")
 SLOW = ChaosFacts(
-    "finished", "delay", 3, clients=2, written=4, minimum=1, required_delays=2, tested_writes=9, delays_writes=True
+    "finished",
+    "delay",
+    3,
+    clients=2,
+    written=4,
+    minimum=1,
+    required_delays=2,
+    tested_writes=9,
+    tested_writers=2,
+    delays_writes=True,
 )
 TWO_WRITERS = SLOW._replace(two_writers="b opened the file too")
-PASSES = "no-mistake", "No mistake found"
-SLOW_PASS = "no-mistake", "No mistake found after 3 delays"
-MISTAKE = "mistake", "Mistake found"
-UNFINISHED = "not-finished", "Not finished"
-DOUBT = "possible-mistake", "Possible mistake"
-DIFFERS = "The format differs, and this run could not test "
-FORMAT = "no-mistake", f"{DIFFERS}the writers"
-FORMAT_WITHOUT_ORDER = "order-not-tested", f"{DIFFERS}the order and the writers"
-UNREAD = "order-not-tested", f"{DIFFERS}the order, the writers and the messages"
-HANG = SLOW._replace(ending="stalled", calm_messages=9)
+HANG = SLOW._replace(ending="stalled")
 RESTARTED = FINISHED._replace(restart_errors=["a printed an error, and was started again"])
 SECTIONS = Verdict("one-writer", Status.PASS, "")
 LETTERS = {"yes": "y", "no": "n", "probably not": "p", "not tested": "-"}
 # The answers are in the order of the questions: it runs, every message, one writer, earliest first, the format.
 ANSWERS = {
-    "a correct solution": (CORRECT, FINISHED, {}, "yy-yy", PASSES),
-    "the clients give up on a deadlock": (CORRECT, FINISHED, {"expected_messages": 20}, "-n-yy", UNFINISHED),
-    "a deadlock before any write": (make_report(**EMPTY, rounds=0), FINISHED, {}, "-----", ("not-tested", "Not tested")),
-    "the user has killed a node": (CORRECT, STALLED._replace(stopped_nodes=["node1"]), {}, "---yy", UNFINISHED),
-    "the nodes were stopped after the run": (CORRECT, FINISHED._replace(stopped_nodes=["node1"]), {}, "yy-yy", PASSES),
-    "a correct solution with slow nodes": (CORRECT, FINISHED, {"chaos": SLOW}, "yyyyy", SLOW_PASS),
-    "a correct lock": (LOCK, FINISHED, {}, "yy--y", ("order-not-tested", "No mistake found, and there are no rounds to sort")),
-    "a correct lock with slow nodes": (LOCK, FINISHED, {"chaos": SLOW}, "yyy-y", SLOW_PASS),
-    "no separators": (NO_SEPARATORS, FINISHED, {}, "yy--n", FORMAT_WITHOUT_ORDER),
-    "no separators, with slow nodes": (
-        NO_SEPARATORS,
-        FINISHED,
-        {"chaos": SLOW},
-        "yyy-n",
-        ("no-mistake", f"{DIFFERS}the order"),
-    ),
+    "a correct solution": (CORRECT, FINISHED, {}, "yy-yy", "PASS passed"),
+    "the clients give up on a deadlock": (CORRECT, FINISHED, {"expected_messages": 20}, "-n-yy", "FAIL missing-messages"),
+    "a deadlock before any write": (make_report(**EMPTY, rounds=0), FINISHED, {}, "-----", "INCONCLUSIVE empty-file"),
+    "the user has killed a node": (CORRECT, STALLED._replace(stopped_nodes=["node1"]), {}, "---yy", "INCONCLUSIVE stopped"),
+    "the nodes were stopped after the run": (CORRECT, FINISHED._replace(stopped_nodes=["node1"]), {}, "yy-yy", "PASS passed"),
+    "a correct solution with slow nodes": (CORRECT, FINISHED, {"chaos": SLOW}, "yyyyy", "PASS passed"),
+    "a correct lock": (LOCK, FINISHED, {}, "yy--y", "PASS passed"),
+    "a correct lock with slow nodes": (LOCK, FINISHED, {"chaos": SLOW}, "yyy-y", "PASS passed"),
+    "no separators": (NO_SEPARATORS, FINISHED, {}, "yy--n", "FAIL other-format"),
+    "no separators, with slow nodes": (NO_SEPARATORS, FINISHED, {"chaos": SLOW}, "yyy-n", "FAIL other-format"),
     "empty lines, with slow nodes": (
         make_report(UNFRAMED, PASSED, NUMBERED, **EVEN),
         FINISHED,
         {"chaos": SLOW},
         "yyyyn",
-        ("no-mistake", "Only the format differs"),
+        "FAIL other-format",
     ),
-    "no separators, and a lost message": (NO_SEPARATORS, FINISHED, {"expected_messages": 5}, "-n--n", UNFINISHED),
-    "no separators, and a hang": (NO_SEPARATORS, STALLED, {"expected_messages": 5}, "nn--n", UNFINISHED),
-    "no separators, and clients that stay": (NO_SEPARATORS, STALLED, {"expected_messages": 4}, "yy--n", FORMAT_WITHOUT_ORDER),
-    "empty lines": (make_report(UNFRAMED, PASSED, NUMBERED, **EVEN), FINISHED, {}, "yy-yn", FORMAT),
-    "empty lines, and a wrong order": (make_report(UNFRAMED, FAILED, NUMBERED, **EVEN), FINISHED, {}, "yy-nn", MISTAKE),
-    "only the last separator is missing": (make_report(PASSED, NUMBERED, UNENDED, **EVEN), FINISHED, {}, "yy-yn", FORMAT),
-    "the last round lacks a message": (make_report(PASSED, UNENDED, message_counts=(3, 1)), FINISHED, {}, "-n-yy", MISTAKE),
-    "a format of its own": (OWN_FORMAT, FINISHED, {"expected_messages": 4}, "y---n", UNREAD),
-    "a hang with slow nodes in any format": (OWN_FORMAT, STALLED, {"chaos": HANG}, "p-y-n", UNFINISHED),
-    "a single tested write": (CORRECT, FINISHED, {"chaos": SLOW._replace(tested_writes=1)}, "yy-yy", SLOW_PASS),
-    "ENTER lines of a calm run": (make_report(PASSED, NUMBERED, SECTIONS, **EVEN), FINISHED, {}, "yy-yy", PASSES),
-    "too few lines in any format": (OWN_FORMAT, FINISHED, {"expected_messages": 5}, "-n--n", UNFINISHED),
-    "a loss or a hang in any format": (OWN_FORMAT, STALLED, {"expected_messages": 5}, "-n--n", UNFINISHED),
-    "a crash in any format": (OWN_FORMAT, CRASHED, {}, "n---n", UNFINISHED),
-    "a restart after an error": (CORRECT, RESTARTED, {}, "py-yy", DOUBT),
-    "a restart before the slow test": (CORRECT, RESTARTED, {"chaos": SLOW}, "-yyyy", SLOW_PASS),
-    "mixed lines": (make_report(UNFRAMED, PASSED, malformed="mixed"), FINISHED, {}, "y-ny-", MISTAKE),
-    "half a message": (make_report(UNFRAMED, PASSED, malformed="broken"), FINISHED, {}, "yn-y-", MISTAKE),
-    "a gap in the numbers": (make_report(findings=GAP), FINISHED, {}, "yp-yy", DOUBT),
-    "messages without numbers": (make_report(**EVEN), FINISHED, {}, "y--yy", PASSES),
-    "more messages than expected": (CORRECT, FINISHED, {"expected_messages": 3}, "y--yy", PASSES),
-    "no client is known": (CORRECT, RunState(), {}, "---yy", PASSES),
-    "two nodes open the file": (LOCK, FINISHED, {"chaos": TWO_WRITERS}, "yyp-y", DOUBT),
-    "the second one writes first": (make_report(FAILED, NUMBERED, **EVEN), FINISHED, {"chaos": TWO_WRITERS}, "yynny", MISTAKE),
+    "no separators, and a lost message": (NO_SEPARATORS, FINISHED, {"expected_messages": 5}, "-n--n", "FAIL missing-messages"),
+    "no separators, and a hang": (NO_SEPARATORS, STALLED, {"expected_messages": 5}, "nn--n", "FAIL hang"),
+    "no separators, and clients that stay": (NO_SEPARATORS, STALLED, {"expected_messages": 4}, "yy--n", "FAIL other-format"),
+    "empty lines": (make_report(UNFRAMED, PASSED, NUMBERED, **EVEN), FINISHED, {}, "yy-yn", "FAIL other-format"),
+    "empty lines, and a wrong order": (
+        make_report(UNFRAMED, FAILED, NUMBERED, **EVEN),
+        FINISHED,
+        {},
+        "yy-nn",
+        "FAIL broken-rule",
+    ),
+    "only the last separator is missing": (
+        make_report(PASSED, NUMBERED, UNENDED, **EVEN),
+        FINISHED,
+        {},
+        "yy-yn",
+        "FAIL other-format",
+    ),
+    "the last round lacks a message": (
+        make_report(PASSED, UNENDED, message_counts=(3, 1)),
+        FINISHED,
+        {},
+        "-n-yy",
+        "FAIL missing-messages",
+    ),
+    "a format of its own": (OWN_FORMAT, FINISHED, {"expected_messages": 4}, "y---n", "FAIL other-format"),
+    "a hang with slow nodes in any format": (OWN_FORMAT, STALLED, {"chaos": HANG}, "--y-n", "FAIL other-format"),
+    "a single tested write": (
+        CORRECT,
+        FINISHED,
+        {"chaos": SLOW._replace(tested_writes=1)},
+        "yy-yy",
+        "INCONCLUSIVE too-little-load",
+    ),
+    "ENTER lines of a calm run": (make_report(PASSED, NUMBERED, SECTIONS, **EVEN), FINISHED, {}, "yy-yy", "PASS passed"),
+    "too few lines in any format": (OWN_FORMAT, FINISHED, {"expected_messages": 5}, "-n--n", "FAIL missing-messages"),
+    "a loss or a hang in any format": (OWN_FORMAT, STALLED, {"expected_messages": 5}, "-n--n", "FAIL missing-messages"),
+    "a crash in any format": (OWN_FORMAT, CRASHED, {}, "n---n", "FAIL crash"),
+    "a restart after an error": (CORRECT, RESTARTED, {}, "py-yy", "INCONCLUSIVE restart"),
+    "a restart before the slow test": (CORRECT, RESTARTED, {"chaos": SLOW}, "pyyyy", "INCONCLUSIVE restart"),
+    "mixed lines": (make_report(UNFRAMED, PASSED, malformed="mixed"), FINISHED, {}, "y-ny-", "FAIL broken-rule"),
+    "half a message": (make_report(UNFRAMED, PASSED, malformed="broken"), FINISHED, {}, "yn-y-", "FAIL broken-rule"),
+    "a gap in the numbers": (make_report(findings=GAP), FINISHED, {}, "yp-yy", "INCONCLUSIVE possible-loss"),
+    "messages without numbers": (make_report(**EVEN), FINISHED, {}, "y--yy", "INCONCLUSIVE no-evidence"),
+    "more messages than expected": (CORRECT, FINISHED, {"expected_messages": 3}, "yp-yy", "INCONCLUSIVE extra-messages"),
+    "no client is known": (CORRECT, RunState(), {}, "---yy", "INCONCLUSIVE no-evidence"),
+    "two traced writers": (LOCK, FINISHED, {"chaos": TWO_WRITERS._replace(is_traced=True)}, "yyn-y", "FAIL two-writers"),
+    "a lost update": (LOCK, FINISHED, {"chaos": TWO_WRITERS._replace(is_lost_update=True)}, "yyn-y", "FAIL lost-update"),
+    "two nodes open the file": (LOCK, FINISHED, {"chaos": TWO_WRITERS}, "yyp-y", "INCONCLUSIVE possible-two-writers"),
+    "the second one writes first": (
+        make_report(FAILED, NUMBERED, **EVEN),
+        FINISHED,
+        {"chaos": TWO_WRITERS},
+        "yynny",
+        "FAIL two-writers",
+    ),
     "both had printed ENTER": (
         LOCK,
         FINISHED,
-        {"chaos": TWO_WRITERS._replace(failures=["both"], proven_writers="both")},
+        {"chaos": TWO_WRITERS._replace(proven_writers="both")},
         "yyn-y",
-        MISTAKE,
+        "FAIL two-writers",
     ),
     "no write could be delayed": (
         CORRECT,
         FINISHED,
         {"chaos": SLOW._replace(tested_writes=0, gaps=["Move it."])},
         "yy-yy",
-        ("no-mistake", "The writes were not tested. No mistake found after 3 delays"),
+        "INCONCLUSIVE no-evidence",
     ),
     "the build has failed": (
         CORRECT,
         FINISHED,
         {"untested_code": "It failed.", "has_failed_start": True},
         "n----",
-        ("not-tested", "Not tested"),
+        "FAIL failed-start",
     ),
 }
 
 
 @pytest.mark.parametrize(("report", "state", "facts", "replies", "result"), ANSWERS.values(), ids=ANSWERS)
-def test_each_question_is_answered_on_its_own_and_the_outcome_follows(report, state, facts, replies, result):
+def test_each_question_is_answered_on_its_own_and_the_result_follows(report, state, facts, replies, result):
     conclusion = conclude(report, state, **facts)
     assert "".join(LETTERS[each.answer] for each in conclusion.answers) == replies
-    assert (conclusion.outcome, conclusion.heading) == result
+    assert f"{conclusion.result} {conclusion.reason}" == result
 
 
 @pytest.mark.parametrize(
@@ -139,5 +165,4 @@ def test_the_last_lines_are_shown_if_messages_may_be_missing_although_the_client
     report = make_report(PASSED, NUMBERED, message_counts=counts)
     conclusion = conclude(report, FINISHED._replace(idle_nodes=[IdleNode("a", "waiting")]), **facts)
     assert [node.last_line for node in conclusion.idle_nodes] == last_lines
-    assert conclusion.outcome == conclude(report, FINISHED, **facts).outcome
-    assert not (last_lines and conclusion.word == "PASS")
+    assert (conclusion.result == "PASS") == (not last_lines)

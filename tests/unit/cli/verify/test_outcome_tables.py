@@ -1,6 +1,5 @@
-"""From the verdicts of the rules to the exit code, the outcome of a run, and what is shown of both."""
+"""From the verdicts of the rules to the exit code, the result of a run, and what is shown of it."""
 
-import copy
 from dataclasses import replace
 
 import pytest
@@ -11,6 +10,7 @@ from tests.support.run_reports import (
     FAILED,
     FINISHED,
     GAP,
+    NO_HISTORY,
     NO_LOSS,
     NOTHING_COMPARED,
     OPEN_ROUND,
@@ -24,10 +24,11 @@ from tests.support.run_reports import (
     make_report,
 )
 from votesync_cli.notes import Note, ServiceTable, Weight
+from votesync_cli.operations.run_outcome import add_next_step, apply_facts
 from votesync_cli.result import FileContent, Table
+from votesync_cli.verify.answers import Code, Finding, Question
 from votesync_cli.verify.next_step import NextStep
-from votesync_cli.verify.outcome import decide_outcome
-from votesync_cli.verify.run_facts import ChaosFacts, RunFacts, RunState, summarize_file
+from votesync_cli.verify.run_facts import ChaosFacts, IdleNode, RunFacts, RunState, summarize_file
 from votesync_cli.verify.verdict import (
     Counterexample,
     Coverage,
@@ -39,72 +40,143 @@ from votesync_cli.verify.verdict import (
     add_notes,
 )
 
+NUMBERED = Verdict("session-order", Status.PASS, "")
+FRAMED = Verdict("framing", Status.PASS, "")
+ONE_WRITER = Verdict("one-writer", Status.PASS, "")
+AGREED = Verdict("agreement", Status.PASS, "")
+WHOLE = make_report(FRAMED, PASSED, NO_LOSS, ONE_WRITER, AGREED)
+
 
 def decide(report, state, **facts):
-    return conclude(report, state, **facts)[:2]
+    """Return the result with its reason, and the sentence."""
+    conclusion = conclude(report, state, **facts)
+    return f"{conclusion.result} {conclusion.reason}", conclusion.sentence
 
 
-EXIT_CODES = {
-    "all rules pass": (make_report(PASSED), 0, "PASS"),
-    "evidence is missing": (make_report(PARTLY), 0, "PASS"),
-    "all rules pass, with --strict": (make_report(PASSED, is_strict=True), 0, "PASS"),
-    "evidence is missing, with --strict": (make_report(PARTLY, is_strict=True), 3, "INCONCLUSIVE"),
-    "lines follow the evidence, with --strict": (make_report(PASSED, unchecked_bytes=1, is_strict=True), 3, "INCONCLUSIVE"),
-    "nothing was written": (make_report(**EMPTY), 3, "INCONCLUSIVE"),
-    "an empty file lacks acknowledged messages": (make_report(replace(FAILED, rule="no-loss"), **EMPTY), 1, "FAIL"),
+def judge(report, state=FINISHED, **facts):
+    return apply_facts(report, RunFacts(summarize_file(report), state, **facts))
+
+
+# A run of votesync's own nodes, and its result without and with --strict.
+OWN_NODES = {
+    "all rules pass": (WHOLE, FINISHED, {}, "PASS passed", "PASS passed"),
+    "clients still send": (WHOLE, RUNNING, {}, "PASS passed", "PASS passed"),
+    "the user has killed a node": (WHOLE, RunState(stopped_nodes=["a"]), {}, "PASS passed", "PASS passed"),
+    "the clients keep no history": (
+        make_report(FRAMED, PASSED, NO_HISTORY, ONE_WRITER, AGREED),
+        RunState(),
+        {},
+        "PASS passed",
+        "INCONCLUSIVE no-evidence",
+    ),
+    "nothing would show a loss": (make_report(), RunState(), {}, "INCONCLUSIVE no-evidence", "INCONCLUSIVE no-evidence"),
+    "lines follow the evidence": (replace(WHOLE, unchecked_bytes=1), FINISHED, {}, "PASS passed", "INCONCLUSIVE no-evidence"),
+    "a message has no answer": (replace(WHOLE, unanswered=1), FINISHED, {}, "PASS passed", "INCONCLUSIVE unanswered"),
+    "the file was repaired": (WHOLE, FINISHED, {"is_repaired": True}, "PASS passed", "INCONCLUSIVE repaired"),
+    "the copy may be stale": (WHOLE, FINISHED, {"may_be_stale": True}, *["INCONCLUSIVE stale-copy"] * 2),
+    "there is no majority": (WHOLE, RunState(write_obstacle="it is down"), {}, *["INCONCLUSIVE cannot-write"] * 2),
+    "nothing was written": (make_report(**EMPTY), RunState(), {}, *["INCONCLUSIVE empty-file"] * 2),
+    "a node has crashed": (WHOLE, CRASHED, {}, *["FAIL crash"] * 2),
+    "an empty file lacks messages": (
+        make_report(replace(FAILED, rule="no-loss"), **EMPTY),
+        FINISHED,
+        {},
+        *["FAIL broken-rule"] * 2,
+    ),
+    "the last round is open": (make_report(NO_LOSS, UNENDED), RUNNING, {}, *["FAIL broken-rule"] * 2),
+    "the clients have sent fewer": (WHOLE, FINISHED, {"expected_messages": 5}, *["FAIL missing-messages"] * 2),
+    "the clients may send more": (WHOLE, RUNNING, {"expected_messages": 5}, *["INCONCLUSIVE still-running"] * 2),
 }
 
 
-@pytest.mark.parametrize(("report", "code", "verdict"), EXIT_CODES.values(), ids=EXIT_CODES)
-def test_only_a_violation_fails_and_only_strict_requires_all_evidence(report, code, verdict):
-    assert report.exit_code == code
-    assert list(report.to_json())[-1]["verdict"] == verdict
+@pytest.mark.parametrize(("report", "state", "facts", "usual", "strict"), OWN_NODES.values(), ids=OWN_NODES)
+def test_the_result_for_votesyncs_own_nodes(report, state, facts, usual, strict):
+    assert decide(report, state, is_built_in=True, **facts)[0] == usual
+    assert decide(report, state, is_built_in=True, is_strict=True, **facts)[0] == strict
 
 
-def test_a_violation_by_older_code_says_nothing_about_the_current_code():
-    assert decide(make_report(FAILED), FINISHED, untested_code="It is old.") == ("not-tested", "Not tested. It is old.")
-
-
-MISTAKES = {
-    "an unsorted round before a crash": (make_report(FAILED), CRASHED),
-    "chaos has failed the run": (make_report(Verdict("chaos", Status.FAIL, "stuck")), FINISHED),
-    "the last round is open after the clients have finished": (make_report(UNENDED), FINISHED),
-    "the open round is not sorted": (make_report(UNENDED, FAILED), RUNNING),
-    "a recorded file was cut": (make_report(replace(UNENDED, counterexample=Counterexample("shorter"))), RUNNING),
-}
-
-
-@pytest.mark.parametrize(("report", "state"), MISTAKES.values(), ids=MISTAKES)
-def test_a_violation_that_no_later_write_can_repair_is_a_mistake(report, state):
-    assert decide(report, state)[0] == "mistake"
-
-
-HANG = "the run hangs: nothing was written for 20s"
-UNFINISHED = {
-    "a crash explains the missing messages": (make_report(findings=GAP), CRASHED, "node1 crashed; messages may be missing."),
-    "the user has stopped the clients": (make_report(), RunState(stopped_clients=["a", "b"]), "a, b were stopped."),
-    "a history shows a waiting message": (make_report(unanswered=1), STALLED, f"{HANG}, and 1 message has no answer."),
-    "a client sends for ever": (make_report(), RUNNING, "client1 is still running."),
-    "a hang before the first write": (make_report(**EMPTY), STALLED, f"{HANG}, and the clients still run."),
-    "a hang within a round": (make_report(PASSED, UNENDED), STALLED, f"{HANG}, and the file ends within a round."),
-    "a hang after a lost message": (make_report(findings=GAP), STALLED, "the clients still run, but"),
-    "the run was recorded while it went on": (make_report(unchecked_bytes=1), RunState(), "the nodes went on writing"),
-    "an unknown client is sending": (make_report(PASSED, OPEN_ROUND), RunState(), "the nodes went on writing"),
-}
-
-
-@pytest.mark.parametrize(("report", "state", "reason"), UNFINISHED.values(), ids=UNFINISHED)
-def test_a_run_that_has_not_finished_says_why(report, state, reason):
-    outcome, sentence = decide(report, state)
-    assert outcome == "not-finished"
-    assert f"Not finished: {reason}" in sentence
-
-
-def test_only_the_user_knows_whether_idle_clients_are_done():
-    assert decide(make_report(message_counts=(2, 2)), STALLED)[1] == (
-        "The run is either done or hangs:"
-        " the clients still run, but nothing was written for 20s. If they have more to send, the run hangs."
+def test_a_file_outside_a_project_passes_by_its_format_and_says_so():
+    assert decide(make_report(), RunState(), is_only_text=True) == (
+        "PASS passed",
+        "PASS: the file has only messages and separators, but only the text was checked.",
     )
+
+
+def test_a_file_of_older_code_does_not_pass_the_current_code():
+    assert decide(WHOLE, FINISHED, untested_code="It is old.") == ("INCONCLUSIVE old-code", "INCONCLUSIVE: it is old.")
+
+
+HANG = "FAIL: the run hangs: nothing was written for 20s"
+RUNS = {
+    "an unsorted round before a crash": (make_report(FAILED), CRASHED, "FAIL crash", "node1 crashed"),
+    "the last round is open in the end": (make_report(UNENDED), FINISHED, "FAIL missing-messages", "the end of the file"),
+    "the open round is not sorted": (make_report(UNENDED, FAILED), RUNNING, "FAIL broken-rule", "not sorted"),
+    "a recorded file was cut": (
+        make_report(replace(UNENDED, counterexample=Counterexample("shorter"))),
+        RUNNING,
+        "FAIL broken-rule",
+        "the end of the file",
+    ),
+    "a crash explains the missing messages": (make_report(findings=GAP), CRASHED, "FAIL crash", "node1 crashed."),
+    "the user has stopped the clients": (
+        make_report(),
+        RunState(stopped_clients=["a", "b"]),
+        "INCONCLUSIVE stopped",
+        "a, b were",
+    ),
+    "a history shows a waiting message": (make_report(unanswered=1), STALLED, "FAIL hang", f"{HANG}, and 1 message has no"),
+    "a client has given up on a message": (
+        make_report(unanswered=1),
+        FINISHED,
+        "INCONCLUSIVE possible-hang",
+        "1 message has no",
+    ),
+    "a client sends for ever": (make_report(), RUNNING, "INCONCLUSIVE still-running", "client1 is still running."),
+    "a round is being written": (make_report(PASSED, UNENDED), RUNNING, "INCONCLUSIVE still-running", "client1 is still"),
+    "a hang before the first write": (make_report(**EMPTY), STALLED, "FAIL hang", f"{HANG}, and the clients still run."),
+    "a hang within a round": (make_report(PASSED, UNENDED), STALLED, "FAIL hang", f"{HANG}, and the file ends within a round."),
+    "the clients may be done": (make_report(), STALLED, "INCONCLUSIVE done-or-hangs", "wrote 4 messages, and then stopped"),
+    "a hang after a lost message": (make_report(findings=GAP), STALLED, "INCONCLUSIVE possible-loss", "may be missing"),
+    "it was recorded while it went on": (make_report(unchecked_bytes=1), RunState(), "INCONCLUSIVE still-running", "went on"),
+    "an unknown client is sending": (make_report(PASSED, OPEN_ROUND), RunState(), "INCONCLUSIVE still-running", "went on"),
+    "nothing was written": (make_report(OPEN_ROUND, **EMPTY), FINISHED, "INCONCLUSIVE empty-file", "written nothing"),
+    "one of two clients is not in the file": (make_report(sessions=1), FINISHED, "INCONCLUSIVE possible-loss", "of only 1"),
+    "the absent client has sent nothing": (make_report(PASSED, NO_LOSS, sessions=1), FINISHED, "PASS passed", "the histories"),
+}
+
+
+@pytest.mark.parametrize(("report", "state", "result", "words"), RUNS.values(), ids=RUNS)
+def test_the_result_of_a_calm_run_says_why(report, state, result, words):
+    found, sentence = decide(report, state)
+    assert found == result
+    assert words in sentence
+
+
+def test_an_open_round_is_no_broken_rule_while_the_run_goes_on():
+    assert judge(make_report(PASSED, UNENDED), RUNNING).failed == ()
+    assert judge(make_report(PASSED, UNENDED), STALLED).failed == (UNENDED,)
+
+
+OWN_FILE = make_report(UNCHECKED, blocks=0, rounds=0, sessions=0, whole_lines=24, malformed="own")
+SERVERS = RunState(needs_no_clients=True, idle_nodes=[IdleNode("a")])
+TESTED = [Finding.of(Question.WRITERS, Code.PASSED, "no second node came")]
+
+
+@pytest.mark.parametrize(
+    ("lines", "facts", "result"),
+    [
+        pytest.param(24, {}, "INCONCLUSIVE done-or-hangs", id="without a number"),
+        pytest.param(24, {"expected_messages": 24}, "PASS passed", id="all lines"),
+        pytest.param(24, {"expected_messages": 12, "turns": 12}, "PASS passed", id="two lines in each turn"),
+        pytest.param(1, {"expected_messages": 24, "turns": 24}, "PASS passed", id="all turns at a counter"),
+        pytest.param(1, {"expected_messages": 30, "turns": 24}, "FAIL hang", id="too few turns"),
+        pytest.param(24, {"expected_messages": 30}, "FAIL hang", id="too few lines"),
+        pytest.param(24, {"expected_messages": 1}, "INCONCLUSIVE extra-messages", id="too many lines"),
+        pytest.param(24, {"expected_messages": 24, "observations": []}, "INCONCLUSIVE no-evidence", id="without the slow test"),
+    ],
+)
+def test_nodes_that_stay_up_pass_with_the_number_of_their_lines_or_turns(lines, facts, result):
+    assert decide(replace(OWN_FILE, whole_lines=lines), SERVERS, **{"observations": TESTED} | facts)[0] == result
 
 
 CONTENTS = {
@@ -119,55 +191,22 @@ def test_an_unfinished_run_claims_only_what_the_file_shows(report, beginning):
     assert conclude(report, RUNNING).answers[1].evidence.startswith(beginning)
 
 
-SO_FAR = {
-    "the clients are done but stay": (make_report(), STALLED, "no-mistake"),
-    "a round is being written": (make_report(PASSED, UNENDED, unanswered=1), RUNNING, "no-mistake"),
-    "a message was lost, and the clients stay": (make_report(findings=GAP), STALLED, "possible-mistake"),
-    "the clients of a lock stay": (make_report(NOTHING_COMPARED, rounds=4), STALLED, "order-not-tested"),
-    "a hang within a round": (make_report(PASSED, UNENDED), STALLED, "not-finished"),
-    "a client has given up on a message": (make_report(unanswered=1), FINISHED, "not-finished"),
-    "a node has crashed": (make_report(), CRASHED, "not-finished"),
-}
-
-
-@pytest.mark.parametrize(("report", "state", "outcome"), SO_FAR.values(), ids=SO_FAR)
-def test_the_outcome_so_far_overlooks_only_that_the_run_goes_on(report, state, outcome):
-    """The messages that are there can be judged while the clients still run.
-
-    A crash, or a stop with an open round or an unanswered message, is itself a finding, so that run stays unfinished.
-    """
-    assert decide(report, state, expected_messages=0)[0] == outcome
-
-
-FINISHED_RUNS = {
-    "nothing was written": (make_report(OPEN_ROUND, **EMPTY), "not-tested"),
-    "a client's numbers have a gap": (make_report(findings=GAP), "possible-mistake"),
-    "one of two clients is not in the file": (make_report(sessions=1), "possible-mistake"),
-    "a history shows that the absent client sent nothing": (make_report(PASSED, NO_LOSS, sessions=1), "no-mistake"),
-}
-
-
-@pytest.mark.parametrize(("report", "outcome"), FINISHED_RUNS.values(), ids=FINISHED_RUNS)
-def test_a_finished_run_has_no_mistake_only_if_no_message_seems_to_be_missing(report, outcome):
-    assert decide(report, FINISHED)[0] == outcome
-
-
 UNTESTED_ORDERS = {
     "the messages have another form": (make_report(UNCHECKED, sessions=0), "no message has the form"),
     "some messages have another form": (make_report(PARTLY), "not every message has the form"),
     "the clients' clock is too coarse": (make_report(NOTHING_COMPARED), "have the same time"),
-    "a lock that prints nothing": (make_report(NOTHING_COMPARED, rounds=4), "That is normal for a lock."),
+    "a lock that prints nothing": (make_report(NOTHING_COMPARED, rounds=4), "That is normal for a lock"),
 }
 
 
 @pytest.mark.parametrize(("report", "reason"), UNTESTED_ORDERS.values(), ids=UNTESTED_ORDERS)
 def test_the_order_is_tested_only_by_a_round_with_two_different_times(report, reason):
-    outcome, sentence = decide(report, FINISHED)
-    assert outcome == "order-not-tested"
-    assert reason in sentence
+    order = conclude(report, FINISHED).answers[3]
+    assert order.answer == "not tested"
+    assert reason in order.evidence
 
 
-def test_no_mistake_comes_with_a_warning_only_if_the_numbers_jump():
+def test_the_result_mentions_the_numbers_only_if_the_numbers_jump():
     unnumbered = Verdict("session-order", Status.NOT_CHECKED, "")
     jumping = replace(unnumbered, remark="client 0 goes from 7 to 3")
     assert "not consecutive" in decide(make_report(PASSED, jumping), FINISHED)[1]
@@ -176,54 +215,53 @@ def test_no_mistake_comes_with_a_warning_only_if_the_numbers_jump():
 
 PAUSES = ChaosFacts("writing", tested=3, clients=2, written=4, minimum=2)
 UNDER_PAUSES = {
-    "each client has the minimum": ({"written_by_client": (2, 2)}, None, "no-mistake"),
-    "only the total is enough": ({"written_by_client": (3, 1)}, None, "not-tested"),
-    "each message has another name": ({"written_by_client": (1, 1, 1, 1)}, None, "no-mistake"),
-    "one node hangs, and the others go on": ({"lagging_clients": ["b"]}, None, "not-finished"),
-    "the clients may be done": ({"ending": "stalled"}, None, "not-finished"),
-    "the clients are done but stay": ({"ending": "stalled"}, 4, "no-mistake"),
-    "the clients have given up": ({"ending": "finished"}, 5, "not-finished"),
-    "the test ends before the clients do": ({}, 5, "no-mistake"),
+    "each client has the minimum": ({"written_by_client": (2, 2)}, None, "PASS passed"),
+    "only the total is enough": ({"written_by_client": (3, 1)}, None, "INCONCLUSIVE too-little-load"),
+    "each message has another name": ({"written_by_client": (1, 1, 1, 1)}, None, "PASS passed"),
+    "one node hangs, and the others go on": ({"lagging_clients": ["b"]}, None, "INCONCLUSIVE done-or-hangs"),
+    "the clients may be done": ({"ending": "stalled"}, None, "INCONCLUSIVE done-or-hangs"),
+    "the clients are done but stay": ({"ending": "stalled"}, 4, "PASS passed"),
+    "the clients have more to send": ({"ending": "stalled"}, 5, "FAIL hang"),
+    "the clients have given up": ({"ending": "finished"}, 5, "FAIL missing-messages"),
+    "the test ends before the clients do": ({}, 5, "PASS passed"),
 }
 
 
-@pytest.mark.parametrize(("seen", "expected", "outcome"), UNDER_PAUSES.values(), ids=UNDER_PAUSES)
-def test_a_pass_under_pauses_needs_the_progress_of_each_client(seen, expected, outcome):
-    assert decide(make_report(), RUNNING, chaos=PAUSES._replace(**seen), expected_messages=expected)[0] == outcome
+@pytest.mark.parametrize(("seen", "expected", "result"), UNDER_PAUSES.values(), ids=UNDER_PAUSES)
+def test_a_pass_under_pauses_needs_the_progress_of_each_client(seen, expected, result):
+    report = make_report(PASSED, NUMBERED)
+    assert decide(report, RUNNING, chaos=PAUSES._replace(**seen), expected_messages=expected)[0] == result
 
 
-NUMBERED = Verdict("session-order", Status.PASS, "")
-# The verdicts on a file with one name, how many of the two services are known to be clients, their state, and the outcome.
+# The verdicts on a file with one name, how many of the two services are known to be clients, their state, and the reason.
 ONE_NAME = {
-    "a running client has no message": ([NUMBERED], 2, RUNNING, "not-tested", "only 1 of the 2 clients"),
-    "a finished client has no message": ([NUMBERED], 2, FINISHED, "possible-mistake", "messages of only 1"),
-    "either finished service may be a job": ([NUMBERED], 0, FINISHED, "no-mistake", "the file has only 1 name"),
-    "running clients may share the name": ([], 2, RUNNING, "no-mistake", "the file has only 1 name"),
-    "finished clients may share the name": ([], 2, FINISHED, "no-mistake", "the file has only 1 name"),
-    "a monitor runs beside the client": ([NUMBERED], 1, RUNNING, "no-mistake", "the file has only 1 name"),
-    "either service may be a monitor": ([NUMBERED], 0, RUNNING, "no-mistake", "the file has only 1 name"),
+    "a running client has no message": ([NUMBERED], 2, RUNNING, "too-little-load", "only 1 of the 2 clients"),
+    "a finished client has no message": ([NUMBERED], 2, FINISHED, "possible-loss", "messages of only 1"),
+    "either finished service may be a job": ([NUMBERED], 0, FINISHED, "no-evidence", "the file has only 1 name"),
+    "running clients may share the name": ([], 2, RUNNING, "no-evidence", "the file has only 1 name"),
+    "a monitor runs beside the client": ([NUMBERED], 1, RUNNING, "no-evidence", "the file has only 1 name"),
 }
 
 
-@pytest.mark.parametrize(("verdicts", "known", "state", "outcome", "words"), ONE_NAME.values(), ids=ONE_NAME)
-def test_a_missing_name_prevents_a_pass_or_is_mentioned_in_it(verdicts, known, state, outcome, words):
+@pytest.mark.parametrize(("verdicts", "known", "state", "reason", "words"), ONE_NAME.values(), ids=ONE_NAME)
+def test_a_missing_name_prevents_a_pass(verdicts, known, state, reason, words):
     chaos = PAUSES._replace(known_clients=known, written_by_client=(4,))
     found, sentence = decide(make_report(PASSED, *verdicts, sessions=1), state, chaos=chaos)
-    assert found == outcome
+    assert found == f"INCONCLUSIVE {reason}"
     assert words in sentence
 
 
 @pytest.mark.parametrize(
-    ("remark", "outcome"),
+    ("remark", "result"),
     [
-        pytest.param("", "not-tested", id="the messages have no numbers"),
-        pytest.param("client a repeats the number 1", "no-mistake", id="two clients count under one name"),
+        pytest.param("", "INCONCLUSIVE too-little-load", id="the messages have no numbers"),
+        pytest.param("client a repeats the number 1", "INCONCLUSIVE no-evidence", id="two clients count under one name"),
     ],
 )
-def test_two_names_are_two_clients_unless_their_numbers_are_uneven(remark, outcome):
+def test_two_names_are_two_clients_unless_their_numbers_are_uneven(remark, result):
     report = make_report(PASSED, Verdict("session-order", Status.NOT_CHECKED, "", remark=remark))
     chaos = PAUSES._replace(clients=3, known_clients=3, written=6, written_by_client=(4, 2))
-    assert decide(report, RUNNING, chaos=chaos)[0] == outcome
+    assert decide(report, RUNNING, chaos=chaos)[0] == result
 
 
 @pytest.mark.parametrize(("untested", "words"), [(2, "3 pauses, but not after the last 2."), (0, "3 pauses.")])
@@ -232,9 +270,9 @@ def test_a_stall_counts_the_pauses_after_which_the_file_grew(untested, words):
     assert f"It grew after {words}" in decide(make_report(), RUNNING, chaos=chaos)[1]
 
 
-def test_the_evidence_has_every_finding_with_the_worst_first():
-    facts = RunFacts(summarize_file(make_report(UNCHECKED, findings=GAP)), FINISHED, expected_messages=5)
-    assert [each.outcome for each in decide_outcome(facts).evidence] == ["not-finished", "possible-mistake", "order-not-tested"]
+def test_the_most_important_finding_comes_first():
+    findings = conclude(make_report(UNCHECKED, findings=GAP), FINISHED, expected_messages=5).findings
+    assert [each.code for each in findings[:3]] == ["missing-messages", "possible-loss", "done-or-hangs"]
 
 
 def test_the_summary_of_a_rule_says_what_was_found_and_what_is_missing():
@@ -252,7 +290,7 @@ def test_json_has_the_optional_fields_of_a_rule_only_with_a_value():
 
 
 def test_json_says_what_a_pass_does_not_cover():
-    *_, totals = make_report(NOTHING_COMPARED, failed_clients=1, may_be_stale=True, outcome="not-finished").to_json()
+    *_, totals = make_report(NOTHING_COMPARED, failed_clients=1, may_be_stale=True, may_be_custom=True).to_json()
     assert totals["nothing_compared"] == ["order"]
     assert totals["failed_clients"] == 1
     assert totals["may_be_stale"] is True
@@ -278,55 +316,34 @@ def test_a_counterexample_quotes_all_its_evidence():
     assert hint == "Sort."
 
 
-def list_parts(verdict, **fields):
+def list_parts(verdict, state, is_built_in, **fields):
     """Return the names of the parts of a report's text, in their order."""
     table = ServiceTable(Table(("service",), (("<services>",),)), "", has_last_lines=True)
-    notes = (
-        Note("<note>", problem="<problem>"),
-        Note("<repetition>", Weight.REPETITION),
-        Note("", is_about_run=True, table=table),
-    )
-    texts = {"file": "<result>", "caveat": "<caveat>", "outcome_sentence": "<outcome>", "next_step": "<advice>"}
-    page = repr(add_notes(make_report(verdict, **texts, **fields), *notes).page)
-    page = page.replace("PASS", "<rules>").replace("FAIL", "<rules>").replace("Sort.", "<cause>")
+    notes = Note("<note>"), Note("<repetition>", Weight.REPETITION), Note("", is_about_run=True, table=table)
+    report = judge(add_notes(make_report(verdict, NO_LOSS, file="<file>", **fields), *notes), state, is_built_in=is_built_in)
+    *details, result, step = add_next_step(report, "<step>").page
+    assert result == report.conclusion.sentence
+    page = repr([*details, step]).replace("'rule'", "<rules>").replace("'question'", "<answers>").replace("Sort.", "<cause>")
     return " ".join(part.partition(">")[0] for part in page.split("<")[1:])
 
 
-def test_a_pipe_gets_every_note_and_ends_with_the_result():
-    assert list_parts(PASSED) == "rules note repetition services result"
-    assert list_parts(FAILED) == "rules cause note repetition services result"
-
-
-TERMINALS = {
-    "built-in nodes pass": (PASSED, {}, "rules note services result problem caveat"),
-    "built-in nodes fail": (FAILED, {}, "rules cause note repetition services result caveat"),
-    "built-in nodes have written nothing": (PASSED, EMPTY, "services result"),
-    "a student's nodes pass": (PASSED, {"outcome": "no-mistake"}, "note services outcome advice"),
-    "a student's nodes fail": (FAILED, {"outcome": "mistake"}, "result cause note outcome advice"),
-    "a student's nodes hang": (UNENDED, {"outcome": "not-finished"}, "cause note services outcome advice"),
-    "a student's nodes have written nothing": (PASSED, EMPTY | {"outcome": "not-tested"}, "services outcome advice"),
-    "a student's build has failed": (FAILED, {"outcome": "not-tested", "failed_start": "<failure>"}, "failure advice"),
+TEXTS = {
+    "built-in nodes pass": (PASSED, FINISHED, True, {"caveat": "<caveat>"}, "rules note services caveat file step"),
+    "built-in nodes fail": (FAILED, FINISHED, True, {}, "rules cause note services file step"),
+    "built-in nodes have written nothing": (PASSED, FINISHED, True, EMPTY, "services step"),
+    "a student's nodes pass": (PASSED, FINISHED, False, {}, "note services answers step"),
+    "a student's nodes fail": (FAILED, FINISHED, False, {}, "file cause note answers step"),
+    "a student's nodes hang": (UNENDED, STALLED, False, {}, "file cause note services answers step"),
+    "a student's nodes have written nothing": (PASSED, FINISHED, False, EMPTY, "services answers step"),
+    "a student's build has failed": (FAILED, FINISHED, False, {"failed_start": "It failed."}, "step"),
 }
 
 
-@pytest.mark.parametrize(("verdict", "fields", "parts"), TERMINALS.values(), ids=TERMINALS)
-def test_a_terminal_shows_only_the_parts_that_help_in_this_situation(verdict, fields, parts):
-    """A student gets the outcome and the next step, because a file can pass every rule although its nodes hang.
-
-    The rules are left out where they would mislead: for an empty file, a hang, or code that has never run.
-    """
-    assert list_parts(verdict, is_brief=True, **fields) == parts
-
-
-@pytest.mark.parametrize(
-    "fields",
-    [{}, {"is_brief": True}, {"is_brief": True, "outcome": "no-mistake"}],
-    ids=["in a pipe", "on a terminal", "a student's nodes"],
-)
-def test_a_stale_copy_and_the_reason_of_strict_are_always_named(fields):
-    page = make_report(PARTLY, may_be_stale=True, is_strict=True, **fields).page
-    assert "may be stale" in page[-1]
-    assert "--strict requires every rule to be fully checked." in page
+@pytest.mark.parametrize(("verdict", "state", "is_built_in", "fields", "parts"), TEXTS.values(), ids=TEXTS)
+def test_the_text_has_only_the_parts_that_help_and_ends_with_the_result_and_the_next_step(
+    verdict, state, is_built_in, fields, parts
+):
+    assert list_parts(verdict, state, is_built_in, **fields) == parts
 
 
 def test_a_failure_shows_three_causes_and_counts_the_others():
@@ -338,14 +355,13 @@ def test_a_failure_shows_three_causes_and_counts_the_others():
 @pytest.mark.parametrize(
     "step",
     [
-        pytest.param(NextStep("Test it:", "votesync chaos"), id="from votesync"),
-        pytest.param(copy.deepcopy(NextStep("Test it:", "votesync chaos")), id="in a copy of the report"),
-        pytest.param("Test it:\n  votesync chaos", id="as plain text"),
+        pytest.param(NextStep("Test it:", "votesync chaos"), id="from a check"),
+        pytest.param("Test it:\n  votesync chaos", id="as a run has stored it"),
     ],
 )
 def test_the_command_of_the_next_step_is_never_wrapped(step):
-    report = make_report(outcome="no-mistake", is_brief=True, next_step=step)
-    assert report.next_step == "Test it:\n  votesync chaos"
+    report = add_next_step(make_report(), step)
+    assert report.conclusion.next_step == "Test it:\n  votesync chaos"
     assert report.page[-2:] == ("Test it:", FileContent("  votesync chaos"))
 
 
@@ -353,19 +369,12 @@ REPAIRS = FileRepair(1e9, 0, 0, 5), FileRepair(1e9, 1, 0, 5, "kept.txt")
 
 
 def test_a_failure_shows_only_the_latest_repair():
-    *_, earlier, latest, kept, _ = make_report(FAILED, repairs=REPAIRS, is_brief=True).page
+    *_, earlier, latest, kept, _ = make_report(FAILED, repairs=REPAIRS).details
     assert earlier == "Not shown: 1 earlier repair (see --json)."
     assert latest.startswith("Node 1 found the file damaged at 2001-09-")
     assert kept == "  What it replaced is in kept.txt."
 
 
 def test_a_pass_does_not_hide_a_repair():
-    passed = make_report(PASSED, replace(PASSED, rule="copies"), repairs=REPAIRS, is_brief=True)
-    assert passed.page[-1] == "But a copy of the file was changed and then repaired (see above)."
-
-
-def test_a_terminal_counts_rounds_where_a_pipe_counts_bytes():
-    coverage = Coverage(9, 99, "byte", on_terminal=Coverage(1, 2, "round"))
-    report = make_report(Verdict("agreement", Status.NOT_CHECKED, "", "journals", coverage=coverage))
-    assert "9 of 99 bytes" in report.sentence
-    assert "1 of 2 rounds" in replace(report, is_brief=True).sentence
+    passed = make_report(PASSED, replace(PASSED, rule="copies"), repairs=REPAIRS)
+    assert passed.details[-3].startswith("Node 1 found its copy damaged")

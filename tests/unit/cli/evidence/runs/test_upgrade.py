@@ -6,13 +6,10 @@ from datetime import UTC, datetime
 
 import pytest
 
-from tests.support.run_reports import FINISHED, make_report
 from tests.support.sketches import client_state, make_files, node_state
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.recorded_services import add_services, list_recorded_services
 from votesync_cli.evidence.runs.verdicts import read_verdict
-from votesync_cli.verify.conclusion import read_conclusion
-from votesync_cli.verify.run_facts import ChaosFacts, RunFacts, summarize_file
 
 NOON = datetime(2026, 11, 24, 12, tzinfo=UTC)
 FIRST_RUN = {"votesync": "run", "format": 1, "project": "lab", "engine": "local", "nodes": 2, "clients": 1}
@@ -35,10 +32,6 @@ def read_stored_run(directory, *files, **keys):
 def read_stored_verdict(directory, **keys):
     (directory / store.VERDICT).write_text(json.dumps(keys), "utf-8")
     return read_verdict(directory)
-
-
-def make_facts(**chaos):
-    return RunFacts(summarize_file(make_report()), FINISHED, ChaosFacts("finished", **chaos)).to_json()
 
 
 @pytest.mark.parametrize(
@@ -86,52 +79,64 @@ def test_reading_changes_no_file(tmp_path):
     assert stored == {"run.json": FIRST_RUN, "verdict.json": {"chaos": [CRASH]}}
 
 
-@pytest.mark.parametrize(
-    ("required_delays", "delays_writes"), [pytest.param(3, True, id="slow nodes"), pytest.param(0, False, id="random faults")]
-)
-def test_facts_of_0_17_0_tell_the_kind_of_test_by_the_required_delays(tmp_path, required_delays, delays_writes):
-    facts = make_facts(required_delays=required_delays)
-    del facts["chaos"]["delays_writes"]
-    [row] = read_stored_verdict(tmp_path, chaos=[{"facts": facts}]).chaos
-    assert RunFacts.from_json(row["facts"]).chaos.delays_writes is delays_writes
-
-
-def test_facts_of_0_17_0_keep_the_clauses_of_their_broken_rules(tmp_path):
-    facts = make_facts()
-    facts["file"]["broken_rules"] = ["a round is not sorted"]
-    [row] = read_stored_verdict(tmp_path, chaos=[{"facts": facts}]).chaos
-    assert list(RunFacts.from_json(row["facts"]).file.broken_rules.values()) == ["a round is not sorted"]
-
-
-@pytest.mark.parametrize("command", ["verify", "chaos"])
-def test_facts_of_0_19_0_keep_the_names_of_their_broken_rules(tmp_path, command):
-    facts = make_facts()
-    facts["file"] |= {"broken_rules": ["a round is not sorted"], "rule_names": ["order"]}
-    [row] = getattr(read_stored_verdict(tmp_path, **{command: [{"facts": facts}]}), command)
-    assert RunFacts.from_json(row["facts"]).file.broken_rules == {"order": "a round is not sorted"}
-
-
-def test_chaos_of_0_19_0_keeps_the_reasons_for_its_verdict(tmp_path):
-    stored = {"verdict": "FAIL", "seed": 3, "wrong": ["node 1 exited"], "doubts": ["too few messages"]}
-    verdict = read_stored_verdict(tmp_path, chaos=[stored])
-    assert verdict.rows[0]["detail"] == "with seed 3: node 1 exited"
-    assert verdict.chaos[0]["inconclusive_reasons"] == ["too few messages"]
+def conclude(word, question="keeps_running", answer="yes", evidence="it ran"):
+    return {"word": word, "heading": word, "answers": [{"question": question, "answer": answer, "evidence": evidence}]}
 
 
 @pytest.mark.parametrize(
-    ("checked", "word"),
+    ("totals", "old", "result"),
     [
-        pytest.param({"size": 99, "verdict": "PASS"}, "UNFINISHED", id="verify has passed the same file"),
-        pytest.param({"size": 99, "verdict": "FAIL"}, None, id="verify has found more"),
-        pytest.param({"size": 120, "verdict": "PASS"}, None, id="verify has checked a longer file"),
+        pytest.param({"verdict": "PASS"}, {}, "PASS passed", id="built-in nodes pass"),
+        pytest.param({"verdict": "FAIL"}, {}, "FAIL broken-rule", id="built-in nodes fail"),
+        pytest.param({"verdict": "INCONCLUSIVE"}, {}, "INCONCLUSIVE no-evidence", id="an empty file"),
+        pytest.param({"verdict": "PASS", "failed_clients": 5}, {}, "FAIL crash", id="clients have failed"),
+        pytest.param({"verdict": "PASS", "may_be_stale": True}, {}, "INCONCLUSIVE no-evidence", id="a stale copy"),
+        pytest.param({"verdict": "PASS"}, conclude("PASS"), "PASS passed", id="the user's nodes pass"),
+        pytest.param({"verdict": "PASS"}, conclude("ORDER NOT TESTED"), "PASS passed", id="the order is not needed"),
+        pytest.param({"verdict": "PASS"}, conclude("FAIL", answer="no", evidence="a crashed"), "FAIL crash", id="a crash"),
+        pytest.param({"verdict": "PASS"}, conclude("FAIL", answer="no", evidence="the run hangs"), "FAIL hang", id="a hang"),
+        pytest.param({"verdict": "PASS"}, conclude("DONE OR HANGS"), "INCONCLUSIVE no-evidence", id="done or hangs"),
+        pytest.param(
+            {"verdict": "PASS"},
+            conclude("POSSIBLE MISTAKE", "one_writer", "probably not"),
+            "INCONCLUSIVE possible-two-writers",
+            id="a doubt",
+        ),
     ],
 )
-def test_the_conclusion_of_0_18_0_is_that_of_chaos_while_it_holds(tmp_path, checked, word):
-    chaos = CRASH | {"verdict": "INCONCLUSIVE", "facts": make_facts()}
-    conclusion = read_conclusion(read_stored_verdict(tmp_path, verify=[checked], chaos=[chaos]).conclusion)
-    assert (conclusion and conclusion.word) == word
+def test_the_verdict_and_the_word_of_0_19_0_become_one_result(tmp_path, totals, old, result):
+    conclusion = read_stored_verdict(tmp_path, verify=[totals], conclusion=old).conclusion
+    assert f"{conclusion.result} {conclusion.reason}" == result
 
 
-@pytest.mark.parametrize("chaos", [7, [7], [{"answers": 7}], [CRASH | {"outcome": "new"}], [{"facts": {"chaos": 7}}]])
-def test_a_damaged_record_of_chaos_leaves_the_verdict_of_the_rules(tmp_path, chaos):
-    assert read_stored_verdict(tmp_path, verify=[{"verdict": "PASS"}], chaos=chaos).word == "PASS"
+def test_chaos_of_0_19_0_keeps_what_only_it_has_seen(tmp_path):
+    wrong = ["node 1 exited unexpectedly", "output.txt violates order (2 blocks in 1 round)."]
+    stored = conclude("FAIL", "one_writer", "yes", "no second node came") | {"verdict": "FAIL", "wrong": wrong}
+    verdict = read_stored_verdict(tmp_path, chaos=[stored | {"facts": {"chaos": {"ended_at": 7.5}}}])
+    assert [(each.code, each.text) for each in verdict.observations] == [("passed", "no second node came"), ("crash", wrong[0])]
+    assert (verdict.result, verdict.observed_at) == ("FAIL", 7.5)
+
+
+@pytest.mark.parametrize(
+    ("checked", "result"),
+    [
+        pytest.param({"size": 99, "verdict": "PASS"}, "INCONCLUSIVE", id="verify has passed the same file"),
+        pytest.param({"size": 99, "verdict": "FAIL"}, "FAIL", id="verify has found more"),
+        pytest.param({"size": 120, "verdict": "PASS"}, "PASS", id="verify has checked a longer file"),
+    ],
+)
+def test_the_conclusion_of_0_18_0_is_that_of_chaos_while_it_holds(tmp_path, checked, result):
+    chaos = CRASH | {"verdict": "INCONCLUSIVE", "facts": {"file": {"size": 99}}}
+    assert read_stored_verdict(tmp_path, verify=[checked], chaos=[chaos]).result == result
+
+
+@pytest.mark.parametrize(
+    "damage", [{"answers": 7}, {"answers": [{"question": "new"}]}, {"wrong": 7}, {"facts": {"chaos": 7}}, {"facts": 7}]
+)
+def test_a_damaged_record_of_chaos_leaves_the_verdict_of_the_rules(tmp_path, damage):
+    assert read_stored_verdict(tmp_path, verify=[{"verdict": "PASS"}], chaos=[{"verdict": "PASS"} | damage]).result == "PASS"
+
+
+@pytest.mark.parametrize("chaos", [7, [7]])
+def test_a_record_of_chaos_without_rows_leaves_the_verdict_of_the_rules(tmp_path, chaos):
+    assert read_stored_verdict(tmp_path, verify=[{"verdict": "PASS"}], chaos=chaos).result == "PASS"

@@ -2,28 +2,31 @@
 
 import hashlib
 import json
+from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
 
 from votesync_cli.evidence.reading.checking import add_earlier_failures
 from votesync_cli.evidence.runs.verdicts import RunVerdict, hash_checked_bytes, make_failure_row, read_verdict, write_verdict
+from votesync_cli.verify.answers import Code, Finding, Question
+from votesync_cli.verify.conclusion import NEEDS_MESSAGES, decide
 from votesync_cli.verify.verdict import Diagnosis, Report, Status, Verdict
 
 NOON = datetime(2026, 11, 24, 12, tzinfo=UTC)
 UNCHECKED = "NOT CHECKED"
 
 
-def add_check(verdict, status, rule="no-loss", size=9, sha256="a", command="verify", **fields):
-    """Return the verdict after `command` has given one rule this status, for a file of this size and hash."""
+def add_check(verdict, status, rule="no-loss", size=9, sha256="a", **fields):
+    """Return the verdict after a check has given one rule this status, for a file of this size and hash."""
     rows = [{"rule": rule, "status": status, **fields}, {"verdict": "FAIL" if status == "FAIL" else "PASS", "size": size}]
-    return verdict.with_check(command, rows, NOON, sha256)
+    return verdict.with_rules(rows, sha256)
 
 
 @pytest.mark.parametrize("status", ["PASS", "FAIL"])
 def test_a_result_stands_if_a_later_check_of_the_same_file_lacks_the_evidence(status):
-    stored = add_check(RunVerdict(), status, command="grade")
-    assert add_check(stored, UNCHECKED).rows[0]["status"] == status
+    stored = add_check(RunVerdict(), status)
+    assert add_check(stored, UNCHECKED).verify[0]["status"] == status
 
 
 @pytest.mark.parametrize(
@@ -31,41 +34,40 @@ def test_a_result_stands_if_a_later_check_of_the_same_file_lacks_the_evidence(st
     [pytest.param("FAIL", "PASS", id="the rule now holds"), pytest.param("PASS", "FAIL", id="the rule is now broken")],
 )
 def test_a_later_check_with_all_evidence_replaces_the_result(earlier, later):
-    stored = add_check(RunVerdict(), earlier, command="grade")
-    assert add_check(stored, later).rows[0]["status"] == later
+    stored = add_check(RunVerdict(), earlier)
+    assert add_check(stored, later).verify[0]["status"] == later
 
 
 def test_a_failure_that_an_old_version_stored_without_a_hash_stands_for_a_file_of_the_same_size():
-    stored = add_check(RunVerdict(), "FAIL", command="grade", size=9, sha256="")
-    assert add_check(stored, UNCHECKED, size=9, sha256="new").rows[0]["status"] == "FAIL"
+    stored = add_check(RunVerdict(), "FAIL", size=9, sha256="")
+    assert add_check(stored, UNCHECKED, size=9, sha256="new").verify[0]["status"] == "FAIL"
 
 
 def test_a_failure_says_nothing_about_a_file_that_has_replaced_the_checked_one():
-    stored = add_check(RunVerdict(), "FAIL", command="grade", sha256="old")
-    assert add_check(stored, UNCHECKED, sha256="new").rows[0]["status"] == UNCHECKED
+    stored = add_check(RunVerdict(), "FAIL", sha256="old")
+    assert add_check(stored, UNCHECKED, sha256="new").verify[0]["status"] == UNCHECKED
 
 
 def test_two_nodes_that_wrote_at_once_remain_a_failure_after_the_file_has_grown():
-    stored = add_check(RunVerdict(), "FAIL", rule="one-writer", command="grade", size=5)
-    assert add_check(stored, UNCHECKED, rule="one-writer", size=9).rows[0]["status"] == "FAIL"
+    stored = add_check(RunVerdict(), "FAIL", rule="one-writer", size=5)
+    assert add_check(stored, UNCHECKED, rule="one-writer", size=9).verify[0]["status"] == "FAIL"
 
 
 def test_a_pass_says_nothing_about_a_file_that_has_grown_since():
-    stored = add_check(RunVerdict(), "PASS", rule="one-writer", command="grade", size=5)
-    assert add_check(stored, UNCHECKED, rule="one-writer", size=9).rows[0]["status"] == UNCHECKED
+    stored = add_check(RunVerdict(), "PASS", rule="one-writer", size=5)
+    assert add_check(stored, UNCHECKED, rule="one-writer", size=9).verify[0]["status"] == UNCHECKED
 
 
 def test_no_later_pass_removes_a_failure_that_grade_saw_while_the_nodes_ran():
     """Such a failure, which has `found_by`, leaves no evidence that `verify` could find."""
-    stored = add_check(RunVerdict(), "FAIL", command="grade", found_by="grade", size=5)
-    assert add_check(stored, "PASS", size=9).rows[0]["status"] == "FAIL"
+    stored = add_check(RunVerdict(), "FAIL", found_by="grade", size=5)
+    assert add_check(stored, "PASS", size=9).verify[0]["status"] == "FAIL"
 
 
-def test_a_failure_that_stands_fails_the_run_and_names_the_command_that_found_it():
-    verdict = add_check(add_check(RunVerdict(), "FAIL", command="grade"), UNCHECKED)
-    assert verdict.word == "FAIL"
-    assert verdict.by == "grade"
-    assert verdict.rows[-1]["failed"] == ["no-loss"]
+def test_a_failure_that_stands_is_listed_in_the_totals():
+    verdict = add_check(add_check(RunVerdict(), "FAIL"), UNCHECKED)
+    assert verdict.has_failures
+    assert verdict.verify[-1]["failed"] == ["no-loss"]
 
 
 @pytest.mark.parametrize(
@@ -79,35 +81,25 @@ def test_a_failure_that_stands_fails_the_run_and_names_the_command_that_found_it
 def test_of_two_partial_checks_the_larger_one_stands(first, second, kept):
     """`first` and `second` are the numbers of messages for which each check had evidence."""
     verdict = add_check(RunVerdict(), UNCHECKED, coverage={"checked": first}, detail="first")
-    assert add_check(verdict, UNCHECKED, coverage={"checked": second}, detail="second").rows[0]["detail"] == kept
+    assert add_check(verdict, UNCHECKED, coverage={"checked": second}, detail="second").verify[0]["detail"] == kept
 
 
-@pytest.mark.parametrize(
-    ("of_chaos", "of_verify", "word", "failed"),
-    [
-        pytest.param(["PASS"], None, "PASS", [], id="chaos passes"),
-        pytest.param(["FAIL", "PASS"], None, "FAIL", ["chaos"], id="chaos passes at the second attempt"),
-        pytest.param(["PASS", "FAIL"], "PASS", "FAIL", ["chaos"], id="verify passes after chaos has failed"),
-        pytest.param(["INCONCLUSIVE"], "PASS", "PASS", [], id="verify passes after chaos proved nothing"),
-        pytest.param(["PASS"], "FAIL", "FAIL", ["no-loss"], id="only verify fails"),
-        pytest.param(["FAIL"], "FAIL", "FAIL", ["no-loss"], id="verify names the rule that chaos broke"),
-        pytest.param([], None, "", [], id="nothing has checked the run"),
-    ],
-)
-def test_a_failure_of_chaos_stays_and_is_stored(tmp_path, of_chaos, of_verify, word, failed):
-    """`chaos` sees failures that leave no evidence, so no later pass refutes them.
-
-    It gets a row of its own only if `verify` names no broken rule.
-    """
-    verdict = RunVerdict()
-    for result in of_chaos:
-        verdict = verdict.with_check("chaos", [{"verdict": result}], NOON)
-    verdict = add_check(verdict, of_verify) if of_verify else verdict
+def test_a_failure_of_chaos_stays_after_another_test_and_is_stored(tmp_path):
+    crash = Finding.of(Question.RUNS, Code.CRASH, "a exited")
+    doubt = Finding.of(Question.WRITERS, Code.POSSIBLE_TWO_WRITERS, "b came too", [("0.1 s  b", "opens")])
+    tested = Finding.of(Question.WRITERS, Code.PASSED, "nobody came")
+    verdict = RunVerdict().with_chaos([{"seed": 1}], [crash, doubt], 5, NOON).with_chaos([{"seed": 2}], [tested], 9, NOON)
+    verdict = add_check(verdict, "PASS").with_conclusion(decide([crash, doubt], NEEDS_MESSAGES), "chaos", NOON)
     write_verdict(tmp_path, verdict)
     stored = read_verdict(tmp_path)
-    assert stored.word == word
-    assert [row["rule"] for row in stored.rows if row.get("status") == "FAIL"] == failed
+    assert (stored.result, stored.chaos, stored.observations, stored.turns) == ("FAIL", [{"seed": 1}], [crash, tested], 9)
     assert stored.to_json() == verdict.to_json()
+
+
+def test_the_number_of_messages_is_kept_only_while_the_file_is_the_same():
+    stored = replace(add_check(RunVerdict(), "PASS"), expected_messages=4)
+    assert add_check(stored, "PASS").expected_messages == 4
+    assert add_check(stored, "PASS", sha256="other").expected_messages is None
 
 
 @pytest.mark.parametrize(
@@ -124,8 +116,8 @@ def test_a_failure_that_an_old_version_of_grade_has_stored_stays(tmp_path, detai
     """
     row = {"rule": "no-loss", "status": "FAIL", "detail": detail, "counterexample": {"what": "lost", "places": []}}
     (tmp_path / "verdict.json").write_text(json.dumps({"verify": [row, "damaged", {"verdict": "FAIL"}, None, {}]}))
-    assert read_verdict(tmp_path).word == "FAIL"
-    assert add_check(read_verdict(tmp_path), "PASS").word == word
+    assert read_verdict(tmp_path).result == "FAIL"
+    assert add_check(read_verdict(tmp_path), "PASS").verify[0]["status"] == word
 
 
 def test_a_report_gets_the_stored_failures_but_no_stored_pass():
