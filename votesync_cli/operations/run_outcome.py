@@ -119,7 +119,7 @@ def apply_facts(report: Report, facts: RunFacts) -> Report:
     conclusion = decide_outcome(facts)
     if conclusion.result is not Result.FAIL:
         report = excuse_open_round(report)
-    return replace(report, decision=conclusion, may_be_custom=not facts.is_built_in)
+    return replace(report, decision=conclusion, may_be_custom=not facts.is_built_in, is_only_text=facts.is_only_text)
 
 
 def excuse_open_round(report: Report) -> Report:

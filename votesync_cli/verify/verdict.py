@@ -248,6 +248,7 @@ class Report:
         first_number: The highest number with which a client begins to count its messages.
         has_leading_separator: Whether a separator precedes the first message.
         may_be_custom: Whether nodes of the user's may have written the file. The text then shows the answers, not the rules.
+        is_only_text: Whether the file belongs to no project and no run. The text then shows the rules all the same.
         decision: The `conclusion`, once the state of the run is known.
     """
 
@@ -277,6 +278,7 @@ class Report:
     first_number: int = 0
     has_leading_separator: bool = False
     may_be_custom: bool = False
+    is_only_text: bool = False
     decision: Conclusion | None = field(default=None, compare=False)
 
     @property
@@ -284,8 +286,8 @@ class Report:
         """The result, its reason, the five answers and the next step. Without a `decision`, it covers only the rules."""
         if self.decision is not None:
             return self.decision
-        findings = [Finding.of_broken_rule(verdict.rule, self._describe_rules()) for verdict in self.failed]
-        findings.append(Finding.of(Question.FORMAT, Code.PASSED if self.size else Code.EMPTY_FILE, self._describe_rules()))
+        findings = [Finding.of_broken_rule(verdict.rule, self._summarize_rules()) for verdict in self.failed]
+        findings.append(Finding.of(Question.FORMAT, Code.PASSED if self.size else Code.EMPTY_FILE, self._summarize_rules()))
         return decide(findings, NEEDS_FORMAT)._replace(next_step=self.advice)
 
     @property
@@ -331,9 +333,9 @@ class Report:
     @property
     def sentence(self) -> str:
         """Which rules the file passes or violates, in one sentence that names it. `conclusion` has the result of the run."""
-        return f"{self._describe_rules(self.file)}."
+        return f"{self._summarize_rules(self.file)}."
 
-    def _describe_rules(self, file: str = "the file") -> str:
+    def _summarize_rules(self, file: str = "the file") -> str:
         if self.malformed == "own" and not self.failed:
             return f"{file} has {plural(self.whole_lines, 'line')} in a format of your own, so the order is not tested"
         rules = [_reword_for_terminal(verdict).to_json() for verdict in self.verdicts]
@@ -345,7 +347,7 @@ class Report:
         """The text before the result: the rules or the answers, why they fail, the repairs and the notes."""
         if self.failed_start:
             return ()
-        return tuple(_describe_users_run(self) if self.may_be_custom else _describe_own_run(self))
+        return tuple(_describe_users_run(self) if self.may_be_custom and not self.is_only_text else _describe_rules(self))
 
     @property
     def page(self) -> tuple[PagePart, ...]:
@@ -402,8 +404,8 @@ def _list_fields_of_users_nodes(report: Report) -> dict[str, Any]:
     }
 
 
-def _describe_own_run(report: Report) -> Iterator[PagePart]:
-    """Yield what is shown of a run of votesync's own nodes: the rules, the repairs, and how the run stands."""
+def _describe_rules(report: Report) -> Iterator[PagePart]:
+    """Yield what is shown of a run of votesync's own nodes, or of a file alone: the rules, the repairs and the notes."""
     stall = (*report.stall, *_show_services(report.findings))
     if report.is_empty:
         yield from stall
