@@ -1,22 +1,14 @@
-"""A note: something that `verify` has found besides the verdicts. Its weight decides where it is shown."""
+"""A note: something that `verify` has found besides the verdicts."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from enum import Enum, auto
 from typing import NamedTuple
 
 from votesync_cli.result import Table
 
 FILE_HAS_STOPPED = "the file stopped growing while clients ran, so they are either done or stuck"  # a `Note.problem`
-
-
-class Weight(Enum):
-    """How much a note matters to the readers of `verify`."""
-
-    FACT = auto()  # everybody gets it
-    REPETITION = auto()  # the table of a pass says the same, so a terminal leaves it out there
 
 
 class UnansweredMessage(NamedTuple):
@@ -49,17 +41,18 @@ class Note:
     `problem` is a clause for the last line of `verify`, if the note is a sign of a mistake in a program.
     A note `is_about_run` if it tells how the services and their messages stand, and not what the file has.
     One that `explains_pause` says why nothing is written, and takes the place of general advice.
+    One that `repeats_table` adds nothing to the table of the rules, so only JSON has it.
     A note that `is_in_outcome` is left out where the outcome of the run is shown.
     The note that reports a stall has `stalled_seconds`: for how long the file has not grown.
     """
 
     sentence: str
-    weight: Weight = Weight.FACT
     quote: tuple[tuple[str, str], ...] = ()
     problem: str = ""
     is_about_run: bool = False
     explains_pause: bool = False
     table: ServiceTable | None = None
+    repeats_table: bool = False
     is_in_outcome: bool = False
     stalled_seconds: float = 0.0
     advice: str = ""  # the next step with which the sentence ends, so that it need not be repeated

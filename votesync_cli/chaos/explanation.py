@@ -16,7 +16,7 @@ from votesync_cli.verify.answers import Code
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.conclusion import Conclusion, Result
 from votesync_cli.verify.findings import printable_text
-from votesync_cli.verify.next_step import NextStep
+from votesync_cli.verify.next_step import format_next_step
 from votesync_cli.verify.run_facts import ChaosFacts, FileFacts
 from votesync_cli.verify.verdict import Report, show_finding_lines
 from votesync_cli.verify.wording import capitalize
@@ -48,7 +48,7 @@ def _show_broken_rule(
     verdict = next((each for each in report.failed if each.rule == cause.cause), report.failed[0])
     places = verdict.counterexample.places if verdict.counterexample else ()
     line = max((place.line for place in places if not place.source), default=0)
-    yield f"{capitalize(cause.on_terminal or cause.what)}."
+    yield f"{capitalize(cause.what)}."
     yield _quote_round(run.growth.file, line) if cause.cause == "order" else Quote(cause.quote[:_QUOTED_LINES])
     if facts.two_writers or report.conclusion.reason is Code.OTHER_FORMAT:  # the answers name two writers
         return
@@ -120,6 +120,6 @@ def advise_next_step(run: ChaosRun, facts: ChaosFacts, conclusion: Conclusion, o
     text = " ".join([*sentences, f"To repeat the same {run.noun}s:"])
     may_need_content = facts.delays_writes and run.project.declared_file and not run.growth.count_messages()
     if is_fresh or not may_need_content:  # otherwise, --fresh would empty a file that the nodes may need
-        return NextStep(text, format_fresh_chaos(options))
+        return format_next_step(text, format_fresh_chaos(options))
     stop = [] if facts.has_started_nodes else [format_command_line("down")]
-    return NextStep(text, *stop, format_command_line(f"chaos {options}"))
+    return format_next_step(text, *stop, format_command_line(f"chaos {options}"))

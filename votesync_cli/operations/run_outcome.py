@@ -35,7 +35,7 @@ from votesync_cli.result import plural
 from votesync_cli.verify.answers import FAILURES, Code, Finding, Reply
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.conclusion import Result
-from votesync_cli.verify.next_step import NextStep
+from votesync_cli.verify.next_step import format_next_step
 from votesync_cli.verify.outcome import decide_outcome
 from votesync_cli.verify.questions import count_written, has_run_ended
 from votesync_cli.verify.run_facts import RunFacts, RunState, is_open_round, summarize_file
@@ -151,7 +151,7 @@ def advise_on_count(facts: RunFacts, run: str = "") -> str:
     if decide_outcome(facts._replace(expected_messages=count)).result is not Result.PASS:
         return ""
     option = f"--run {quote_word(run)} " if run else ""
-    return NextStep("If that is all, run:", format_command_line(f"verify {option}--messages {count}"))
+    return format_next_step("If that is all, run:", format_command_line(f"verify {option}--messages {count}"))
 
 
 def _choose_next_step(report: Report, facts: RunFacts, run_evidence: RunEvidence, run: str) -> str:
@@ -165,9 +165,11 @@ def _choose_next_step(report: Report, facts: RunFacts, run_evidence: RunEvidence
     if project is None:
         return ""
     if conclusion.reason is Code.CANNOT_WRITE:
-        return NextStep("To see why, run:", format_command_line("status"))
+        return format_next_step("To see why, run:", format_command_line("status"))
     if conclusion.reason is Code.STILL_RUNNING and facts.state.running_clients and not facts.state.is_past:
-        return NextStep("Wait for the clients, and check again:", format_command_line("wait"), format_command_line("verify"))
+        return format_next_step(
+            "Wait for the clients, and check again:", format_command_line("wait"), format_command_line("verify")
+        )
     return "" if facts.is_built_in else _advise_on_users_nodes(report, facts, run_evidence, project)
 
 
@@ -189,8 +191,8 @@ def _advise_on_slow_test(facts: RunFacts, project: ComposeProject) -> str:
     if facts.file.has_own_format:
         text = "Test whether one node writes at a time"
     if project.declared_file:  # --fresh would empty a file that the nodes may need
-        return NextStep(f"{text}:", format_command_line("down"), format_command_line("chaos --kinds slow"))
-    return NextStep(f"{text}:", format_fresh_chaos("--kinds slow"))
+        return format_next_step(f"{text}:", format_command_line("down"), format_command_line("chaos --kinds slow"))
+    return format_next_step(f"{text}:", format_fresh_chaos("--kinds slow"))
 
 
 def _was_calm(run_evidence: RunEvidence) -> bool:

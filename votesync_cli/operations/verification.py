@@ -40,7 +40,7 @@ from votesync_cli.result import shorten_path
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.conclusion import Result
 from votesync_cli.verify.edited_source import explain_failure
-from votesync_cli.verify.next_step import NextStep
+from votesync_cli.verify.next_step import format_next_step
 from votesync_cli.verify.normalize import normalized_file
 from votesync_cli.verify.verdict import Report, add_notes
 
@@ -174,7 +174,7 @@ def _advise_on_own_format(project: ComposeProject) -> str:
         return ""
     env_file = shorten_path(project.directory / ".env")
     sentence = f"If the file is meant to have a format of your own, add this line to the end of {env_file}:"
-    return NextStep(sentence, format_declaration(project.output, project.directory))
+    return format_next_step(sentence, format_declaration(project.output, project.directory))
 
 
 @contextlib.contextmanager

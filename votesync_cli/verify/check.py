@@ -263,7 +263,7 @@ class _Checker:
         if not self._saved_form:
             return
         what = f"line 1 cannot be read, because the file was saved with {self._saved_form}"
-        violations.first = replace(violations.first, what=what, on_terminal="", hint=_PLAIN_TEXT_HINT)
+        violations.first = replace(violations.first, what=what, hint=_PLAIN_TEXT_HINT)
         if self._saved_form != BYTE_ORDER_MARK:
             self._framing.has_zeros = False  # they belong to the encoding
             if self._histories:

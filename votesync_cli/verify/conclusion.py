@@ -78,7 +78,7 @@ class Conclusion(NamedTuple):
             "verdict": self.result.value,
             "reason": self.reason.value,
             "sentence": self.sentence,
-            "next_step": str(self.next_step),
+            "next_step": self.next_step,
             "answers": [{name: str(value) for name, value in answer._asdict().items()} for answer in self.answers],
             "findings": [finding.to_json() for finding in self.findings],
             "idle_nodes": [node._asdict() for node in self.idle_nodes],

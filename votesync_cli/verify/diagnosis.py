@@ -23,7 +23,7 @@ from votesync_cli.verify import change_wording
 from votesync_cli.verify.changes import Cause, FileChange, count_differences, find_changes
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.line_index import ComparedFiles, TooManyLinesError
-from votesync_cli.verify.next_step import NextStep
+from votesync_cli.verify.next_step import format_next_step
 from votesync_cli.verify.normalize import decode_text
 from votesync_cli.verify.rules_journal import DecidedFile, JournalChecker, KnownFile
 from votesync_cli.verify.verdict import MAX_SHOWN, Diagnosis, Report, Status, add_notes, diagnose_violations
@@ -177,13 +177,13 @@ def _advise(found: Sequence[_Finding], evidence: Evidence, decided: DecidedFile,
     """Return a sentence and the commands that restore the files. With `lacks_messages`, acknowledged ones are in no journal."""
     is_too_long = any(finding.diagnosis.cause == Cause.TOO_LONG for finding in found)
     if is_too_long and lacks_messages:
-        return NextStep(
+        return format_next_step(
             "The journals lack acknowledged messages. Keep the file, and continue it:", format_command_line("recover")
         )
     start = format_command_line("up")
     paths = list(dict.fromkeys(finding.path for finding in found if finding.diagnosis.cause != Cause.TOO_SHORT))
     if not paths:
-        return NextStep("Running nodes restore the missing lines by themselves. To start the nodes:", start)
+        return format_next_step("Running nodes restore the missing lines by themselves. To start the nodes:", start)
     if decided.is_compacted and len(paths) >= len(evidence.copies):
         return "The journals lack the old rounds, and no copy is intact. Restore one from a backup."
     free_names = (name for number in count(1) if not os.path.lexists(name := f"damaged-{number}.txt"))
@@ -191,7 +191,7 @@ def _advise(found: Sequence[_Finding], evidence: Evidence, decided: DecidedFile,
     if is_too_long:
         sentence = f"To keep these lines, run {format_command('recover')}. To drop them, move the file away:"
     moves = [f"mv {_quote_path(path)} {name}" for path, name in zip(paths, free_names, strict=False)]
-    return NextStep(sentence, *moves, start)
+    return format_next_step(sentence, *moves, start)
 
 
 def _quote_path(path: Path) -> str:

@@ -38,17 +38,11 @@ class Violations:
     earlier: EarlierBlockQuery | None = None
 
     def add(
-        self,
-        description: str,
-        *places: Place,
-        earlier: EarlierBlockQuery | None = None,
-        count: int = 1,
-        hint: str = "",
-        on_terminal: str = "",
+        self, description: str, *places: Place, earlier: EarlierBlockQuery | None = None, count: int = 1, hint: str = ""
     ) -> None:
-        """Add a violation (or `count` of one kind). `on_terminal` is as in `Counterexample`."""
+        """Add a violation (or `count` of one kind)."""
         if not self.count:
-            self.first = Counterexample(description, places, hint=hint, on_terminal=on_terminal)
+            self.first = Counterexample(description, places, hint=hint)
             self.earlier = earlier
         self.count += count
 

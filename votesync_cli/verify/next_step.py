@@ -5,21 +5,11 @@ from __future__ import annotations
 from votesync_cli.result import FileContent, PagePart
 
 
-class NextStep(str):
-    """A sentence and its commands. It is also the text of both, as JSON has it."""
-
-    page: tuple[PagePart, ...]
-
-    def __new__(cls, sentence: str, *commands: str) -> NextStep:
-        """Put each command on an indented line of its own."""
-        lines = [f"  {command}" for command in commands]
-        step = super().__new__(cls, "\n".join([sentence, *lines]))
-        step.page = (sentence, *map(FileContent, lines))
-        return step
+def format_next_step(sentence: str, *commands: str) -> str:
+    """Return the sentence, followed by each command on an indented line of its own."""
+    return "\n  ".join([sentence, *commands])
 
 
 def show_next_step(text: str) -> tuple[PagePart, ...]:
-    """Return the parts of a page for this advice, which may be empty, or the stored text of a `NextStep`."""
-    if isinstance(text, NextStep):
-        return text.page
-    return tuple(FileContent(line) if line.startswith("  ") else line for line in text.splitlines())
+    """Return the parts of a page for this advice, which may be empty."""
+    return tuple(FileContent(line) if line.startswith("  ") else line for line in text.split("\n") if line)

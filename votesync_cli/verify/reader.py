@@ -24,7 +24,7 @@ MAX_DIGITS = 19  # of a time, before the decimal point; so many has a Unix time 
 _OTHER_SEPARATOR = b"?"  # in `gaps`, for a line that only resembles a separator
 CRLF_LINE = "the line ends in CR LF instead of LF"
 LONE_HEADER = "a `Container` line without its `Mensagem` line"
-UNKNOWN_LINE = "not a block and not a separator"
+UNKNOWN_LINE = "not a message and not a separator"
 NO_TRAILING_SPACE = "the `Container` line lacks its trailing space"
 _QUOTED_BYTES = 200  # of a malformed line
 
@@ -284,13 +284,13 @@ class _Scanner:
             self._header = _Header(self.line, header[1], line, self.offset)
         elif line == _SEPARATOR_LINE:
             if not self.round_line:
-                yield Malformed(self.line, line, "a separator without a block before it")
+                yield Malformed(self.line, line, "a separator without a message before it")
             else:
                 self._close_round(self.offset + len(line) + 1)
         elif line.startswith(b"Mensagem:"):
             yield Malformed(self.line, line[:_QUOTED_BYTES], "a `Mensagem` line without its `Container` line")
         elif not line.strip():
-            yield Malformed(self.line, line[:_QUOTED_BYTES], "an empty line, which is not a block and not a separator")
+            yield Malformed(self.line, line[:_QUOTED_BYTES], "an empty line, which is not a message and not a separator")
         else:
             reason = UNKNOWN_LINE
             if not line.strip(b"#"):

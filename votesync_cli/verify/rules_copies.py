@@ -49,8 +49,7 @@ def check_copies(
     for node, path in copies.items():
         synced = synced_sizes.get(node, 0)
         if is_final and path.exists() and sizes[node] < synced:
-            what = f"the copy of node {node} has {sizes[node]:,} bytes, but that node has fsynced {synced:,}"
-            findings.add(what, hint=hint, on_terminal=f"the copy of node {node} is shorter than what that node has fsynced")
+            findings.add(f"the copy of node {node} is shorter than what that node has fsynced", hint=hint)
         elif not path.exists() or sizes[node] < synced:
             missing.append(f"node {node}")
     coverage = Coverage(len(copies) - len(missing), len(copies), "node")
@@ -72,10 +71,7 @@ def _compare_chunks(chunks: dict[int, bytes], start: int, files: dict[int, Binar
         node_names = ", ".join(f"node {node}" for node in deviating)
         offset = start + index
         places = [locate_offset(files[node], offset, f"node {node}") for node in deviating]
-        what = f"the {subject} of {node_names} {predicate}"
-        findings.add(
-            f"{what} at byte {offset:,}", *places, count=len(deviating), on_terminal=f"{what} at line {places[0].line}"
-        )
+        findings.add(f"the {subject} of {node_names} {predicate} at line {places[0].line}", *places, count=len(deviating))
         for node in deviating:
             del chunks[node]
             del files[node]

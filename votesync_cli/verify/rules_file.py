@@ -26,7 +26,7 @@ from votesync_cli.verify.findings import (
 )
 from votesync_cli.verify.reader import CRLF_LINE, LONE_HEADER, UNKNOWN_LINE, BlockBatch, FileEnd, IndexedBlock, Malformed
 from votesync_cli.verify.verdict import Coverage, Place
-from votesync_cli.verify.wording import NEEDS_ALL_TIMES, NEEDS_BLOCK, NEEDS_ONE_TIME, capitalize, rename_blocks
+from votesync_cli.verify.wording import NEEDS_ALL_TIMES, NEEDS_BLOCK, NEEDS_ONE_TIME, capitalize
 
 Author = Literal["built-in", "user", "unknown"]  # whose nodes have written the file, according to the evidence
 
@@ -91,14 +91,14 @@ class FramingChecker:
             self.lone_headers.append(malformed)
         place = Place(malformed.line, printable_text(malformed.text))
         what = f"line {malformed.line}: {malformed.reason}"
-        self.findings.add(what, place, count=malformed.count, hint=EXPECTED_FORM, on_terminal=rename_blocks(what))
+        self.findings.add(what, place, count=malformed.count, hint=EXPECTED_FORM)
 
     def finish(self) -> RuleResult:
         """Return the result of `framing`."""
-        detail = f"{plural(self.blocks, 'block')}, {plural(self.rounds, 'separator')}"
+        detail = f"{plural(self.blocks, 'message')}, {plural(self.rounds, 'separator')}"
         if self.free_form_blocks:
             detail += f"; {plural(self.free_form_blocks, 'free-form message')}"
-        return RuleResult("framing", detail, self.findings, Coverage(self.blocks, self.blocks, "block"), NEEDS_BLOCK)
+        return RuleResult("framing", detail, self.findings, Coverage(self.blocks, self.blocks, "message"), NEEDS_BLOCK)
 
     def check_end(self, end: FileEnd, *, is_growing: bool, recorded_size: int, hint: str) -> RuleResult:
         """Return the result of `complete`.
@@ -113,13 +113,12 @@ class FramingChecker:
             return RuleResult("complete", "the last round is still being written", findings, coverage, needs)
         detail = "restarting the cluster may complete the file" if hint == RESTART_HINT else ""
         if end.size < recorded_size:
-            what = f"the file has {plural(end.size, 'byte')}, but had {recorded_size:,} when the run was recorded"
-            findings.add(what, on_terminal="the file is shorter than it was when the run was recorded")
+            findings.add("the file is shorter than it was when the run was recorded")
             detail = ""
         elif end.torn is not None:
             self.has_zeros |= b"\0" in end.torn
-            what = f"the file ends in the middle of a line or a block (line {end.torn_line})"
-            findings.add(what, Place(end.torn_line, printable_text(end.torn)), hint=hint, on_terminal=rename_blocks(what))
+            what = f"the file ends in the middle of a line or a message (line {end.torn_line})"
+            findings.add(what, Place(end.torn_line, printable_text(end.torn)), hint=hint)
         elif end.open_round_line and self._last:
             last = locate_block(self._last, len(self._last) - 1)
             what = f"the last round starts at line {end.open_round_line} and has no separator at its end"
@@ -210,7 +209,7 @@ class RoundOrderChecker:
         """Return the result of `order`. If that depends on an unknown author, add the first such pair to the `notes`."""
         total = self._compared + self._skipped
         if self._compared and self._author != "built-in":
-            unchecked = partial(RuleResult, "order", findings=Violations(), coverage=Coverage(0, total, "block"))
+            unchecked = partial(RuleResult, "order", findings=Violations(), coverage=Coverage(0, total, "message"))
             if not file.rounds:
                 return unchecked("no round ends with a separator", needs="a separator, without which there are no rounds")
             if self._doubts.count and not self.findings.count:
@@ -221,13 +220,13 @@ class RoundOrderChecker:
                 return unchecked("some lines only resemble a separator, and may end no round", needs="separators of one form")
         parts = []
         if self.findings.count:
-            parts.append(f"{plural(self._compared, 'block')} checked")
+            parts.append(f"{plural(self._compared, 'message')} checked")
         elif self._compared:
             key = "time and node id" if self._author == "built-in" else "time"
-            parts.append(f"{plural(self._compared, 'block')} sorted by {key} within their rounds")
+            parts.append(f"{plural(self._compared, 'message')} sorted by {key} within their rounds")
         if self._skipped:
-            parts.append(f"{plural(self._skipped, 'block')} without a valid time")
-        coverage = Coverage(self._compared, total, "block")
+            parts.append(f"{plural(self._skipped, 'message')} without a valid time")
+        coverage = Coverage(self._compared, total, "message")
         needs = NEEDS_ALL_TIMES if self._compared else NEEDS_ONE_TIME
         detail = "; ".join(parts)
         return RuleResult("order", detail, self.findings, coverage, needs, has_compared_nothing=not self._has_compared_times)

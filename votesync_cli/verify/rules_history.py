@@ -256,7 +256,7 @@ class HistoryChecker:
             real_time_detail = "each client has its own clock"
             real_time_coverage = Coverage(0, self._blocks, "message")
             real_time_needs = _NEEDS_COMMON_CLOCK
-        invention_detail = f"{plural(recorded, 'block')} found in the histories of {sessions}"
+        invention_detail = f"{plural(recorded, 'message')} found in the histories of {sessions}"
         invention_coverage = Coverage(recorded - self._unknown_node, self._blocks, "message")
         loss_detail = f"{plural(acked, 'acknowledged message')} from {sessions}"
         no_loss = RuleResult("no-loss", loss_detail, self._losses, coverage, needs, has_compared_nothing=not acked)

@@ -155,15 +155,15 @@ class JournalChecker:
             detail += f"; rounds up to {most_decided.first:,} checked against checkpoint hashes"
         if checked > decided_end:
             lines = Coverage(locate_offset(self._file, decided_end).line - 1, count_lines(self._file, checked), "line")
-            return detail, Coverage(decided_end, checked, "byte", on_terminal=lines), "the complete journals of all nodes"
+            return detail, lines, "the complete journals of all nodes"
         if self._facts.is_final and size == checked < decided_end:
             needs = "the last decided rounds, which are not in the file yet"
             if self._facts.is_project:
                 needs += f" (run {format_command('up')} to write them)"
             last_written = most_decided.first + bisect_right(most_decided.ends, checked) - 1
             is_known = most_decided.base is None or last_written >= most_decided.first  # a checkpoint lacks their ends
-            rounds = Coverage(min(last_written, last - 1), last, "round") if is_known else None
-            return detail, Coverage(checked, decided_end, "byte", on_terminal=rounds), needs
+            rounds = Coverage(min(last_written, last - 1), last, "round")
+            return detail, rounds if is_known else Coverage(checked, decided_end, "byte"), needs
         voters = self._find_voters(max(journals, key=len), last)
         absent = [f"node {node}" for node in sorted(voters - {journal.node for journal in journals})]
         return detail, Coverage(len(journals), len(journals) + len(absent), "journal"), f"the journal of {join_names(absent)}"
@@ -199,7 +199,7 @@ class JournalChecker:
                 what = f"do not match their hash in the checkpoint of node {node}; compare them with another copy"
                 place = locate_offset(self._file, span.start)
                 lines = f"lines {place.line} to {count_lines(self._file, span.end)}"
-                self._findings.add(f"bytes {span.start:,} to {span.end:,} {what}", place, on_terminal=f"{lines} {what}")
+                self._findings.add(f"{lines} {what}", place)
                 return
 
     def _compare_decided(self, most_decided: NodeJournal) -> None:
@@ -264,11 +264,8 @@ class JournalChecker:
             return
         later = bisect_right(longest.ends, offset)
         if later == len(longest.ends):
-            what = f"the file has {self._facts.checked:,} bytes, but the last round in any journal ends at byte {offset:,}"
             place = locate_offset(self._file, offset)
-            self._findings.add(
-                what, place, on_terminal=f"the file goes on at line {place.line}, after the last round in any journal"
-            )
+            self._findings.add(f"the file goes on at line {place.line}, after the last round in any journal", place)
         elif matching:
             place = locate_offset(self._file, offset)
             holders = f"{len(matching & voters)} of {plural(len(voters), 'journal')}"
@@ -295,15 +292,11 @@ class JournalChecker:
         written = min(self._facts.written, decided_end)
         if synced is not None and size < synced.end(synced.synced):
             lines = plural(count_lines(self._file, size), "line")
-            what = f"the file has {size:,} bytes, but node {synced.node} has fsynced {synced.end(synced.synced):,}"
-            self._findings.add(
-                what, on_terminal=f"the file has {lines}, and is shorter than what node {synced.node} has fsynced"
-            )
+            self._findings.add(f"the file has {lines}, and is shorter than what node {synced.node} has fsynced")
         elif size < written:
             hint = f"{format_command('up')} restores the file from the journals." if self._facts.is_project else ""
             lines = plural(count_lines(self._file, size), "line")
-            what = f"the file has {size:,} bytes, but {written:,} were decided and written"
-            self._findings.add(what, hint=hint, on_terminal=f"the file has {lines}, and is shorter than what was written")
+            self._findings.add(f"the file has {lines}, and is shorter than what was written", hint=hint)
 
     def _advise_repair(self, journals: Sequence[NodeJournal]) -> str:
         """Return a hint on how to repair these journals."""

@@ -8,7 +8,7 @@ from datetime import datetime
 from math import inf
 
 from votesync_cli.cluster.project.node_names import NodeNames
-from votesync_cli.notes import Note, Weight
+from votesync_cli.notes import Note
 from votesync_cli.result import plural
 from votesync_cli.sections.markers import parse_unix_time
 from votesync_cli.sections.reader import (
@@ -69,8 +69,9 @@ def check_sections(
     if obstacle:
         prints_nothing = obstacle == explain_unusable_sections((), lines=())
         return result, Note(f"Mutual exclusion was not checked: {obstacle}.", is_in_outcome=prints_nothing)
-    weight = Weight.REPETITION if coverage.is_complete else Weight.FACT
-    return result, Note(f"No two nodes were in the critical section at once ({plural(total, 'section')}).", weight)
+    return result, Note(
+        f"No two nodes were in the critical section at once ({plural(total, 'section')}).", repeats_table=coverage.is_complete
+    )
 
 
 def withdraw_overlaps(result: RuleResult) -> tuple[RuleResult, Note]:

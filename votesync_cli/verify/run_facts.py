@@ -36,7 +36,6 @@ class FileFacts(NamedTuple):
     is_partly_checked: bool  # the nodes went on writing
     problems: Sequence[str]  # signs that messages are missing or repeated, which no rule can prove
     untested_order: str  # why the file does not show that the nodes sort a round
-    has_compared: bool  # any times within a round, or critical sections
     is_lossless: bool  # histories prove it
     has_uneven_numbers: bool
     may_share_names: bool = False  # the numbers of a name are uneven, or there is one name whose messages have no numbers
@@ -67,13 +66,6 @@ class FileFacts(NamedTuple):
     def most_messages(self) -> int:
         """How many messages there are at most."""
         return self.unread_lines or self.messages
-
-    @property
-    def is_of_lock(self) -> bool:
-        """Whether there are no rounds, or each has one message. The last round may be open."""
-        if self.has_own_format:
-            return True
-        return self.messages > 0 and not self.unread_lines and (not self.rounds or self.messages <= self.rounds + 1)
 
 
 class IdleNode(NamedTuple):
@@ -183,7 +175,6 @@ def summarize_file(report: Report) -> FileFacts:
         is_partly_checked=bool(report.unchecked_bytes or ("complete" in unchecked and report.blocks)),
         problems=[problem for problem in problems if problem != MAY_OVERLAP],
         untested_order=_explain_untested_order(report),
-        has_compared=any(map(_has_compared, report.verdicts)),
         is_lossless="no-loss" in passed,
         has_uneven_numbers=has_uneven_numbers,
         may_share_names=has_uneven_numbers or (report.sessions == 1 and "session-order" not in passed),
@@ -203,11 +194,6 @@ def summarize_file(report: Report) -> FileFacts:
     )
 
 
-def _has_compared(verdict: Verdict) -> bool:
-    is_checked = verdict.status is not Status.NOT_CHECKED or verdict.is_partly_checked
-    return verdict.rule in ("order", "one-writer") and is_checked and not verdict.has_compared_nothing
-
-
 def _list_broken_rules(report: Report) -> dict[str, str]:
     """Return a clause for each rule that the nodes have broken, whatever their format is."""
     failed = [each for each in report.failed if each.rule != "framing" and not is_open_round(each)]
@@ -218,7 +204,7 @@ def _list_broken_rules(report: Report) -> dict[str, str]:
 def _list_format_differences(report: Report, *, lacks_separators: bool) -> Iterator[str]:
     for verdict in report.failed:
         if verdict.rule == "framing" and verdict.counterexample and report.malformed not in _DAMAGE:
-            yield verdict.counterexample.on_terminal or verdict.counterexample.what
+            yield verdict.counterexample.what
     if lacks_separators and any(map(is_open_round, report.failed)):
         yield "no line of 56 # ends a round"
 

@@ -23,7 +23,6 @@ from votesync_cli.verify.history import parse_event, read_histories
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.verdict import Report, Status
 from votesync_cli.verify.vote_evidence import VoteIndex
-from votesync_cli.verify.wording import rename_blocks
 
 MAX_COPY_BYTES = 32 * 1024 * 1024  # only this many bytes of a file are copied and damaged
 Data = TypeVar("Data")
@@ -113,27 +112,27 @@ def _move_round(data: bytes, pair: re.Match[bytes]) -> bytes | None:
 
 _NODE_DAMAGE = TrialDamage("a node id is altered", ("no-invention", "agreement"), _alter_node, certain=("agreement",))
 DAMAGES: tuple[TrialDamage[bytes, re.Match[bytes]], ...] = (
-    TrialDamage("a block is removed", _SESSION_RULES, lambda data, pair: _splice(data, *pair.span(1), b"")),
+    TrialDamage("a message is removed", _SESSION_RULES, lambda data, pair: _splice(data, *pair.span(1), b"")),
     TrialDamage(
-        "a block is duplicated",
+        "a message is duplicated",
         ("no-duplicate", "session-order"),
         lambda data, pair: _insert(data, pair.end(1), pair[1]),
         certain=("no-duplicate",),
     ),
-    TrialDamage("two blocks of a round are swapped", _ORDER_RULES, _swap_blocks, certain=("order",)),
-    TrialDamage("two blocks of a session are swapped", ("session-order",), _swap_session_blocks),
+    TrialDamage("two messages of a round are swapped", _ORDER_RULES, _swap_blocks, certain=("order",)),
+    TrialDamage("two messages of a session are swapped", ("session-order",), _swap_session_blocks),
     TrialDamage("a round is moved to the end", ("session-order", "real-time", "majority", "agreement"), _move_round),
     TrialDamage("a time is altered", ("order", "no-invention", "agreement"), _alter_time),
     TrialDamage("a text is altered", _SESSION_RULES, lambda data, pair: _insert(data, pair.end(1) - 1, b"7")),
     _NODE_DAMAGE,
     TrialDamage(
-        "a block is invented",
+        "a message is invented",
         ("no-invention", "majority", "agreement"),
         lambda data, pair: _insert(data, pair.end(1), re.sub(rb"message: .*", b"message: 999999", pair[1])),
     ),
     TrialDamage("the file ends in the middle of a line", ("complete",), lambda data, pair: data[:-9]),
     TrialDamage("the last separator is missing", ("complete",), lambda data, pair: data[: -len(SEPARATOR)]),
-    TrialDamage("a block is truncated", ("framing",), _truncate_block),
+    TrialDamage("a message is truncated", ("framing",), _truncate_block),
     TrialDamage("a separator is duplicated", ("framing",), lambda data, pair: data + SEPARATOR),
     TrialDamage("a separator lacks one #", ("framing",), lambda data, pair: data[: -len(SEPARATOR)] + SEPARATOR[1:]),
     TrialDamage("a round is split in two", ("majority", "agreement"), _split_round, certain=("majority",)),
@@ -240,8 +239,7 @@ def trial_table(file: str, trials: Sequence[DamageTrial]) -> CommandResult:
     """Return a table of the trials. The exit code is 1 if any damage was missed, and 3 if there are no trials."""
     if not trials:
         return CommandResult([f"{file} has no messages from two different sessions, so there is nothing to damage."], [], 3)
-    shown = [replace(trial, damage=rename_blocks(trial.damage)) for trial in trials]
-    table = Table(("damage", "verdict", "rules", "line"), tuple(trial.cells() for trial in shown), frozenset({"line"}))
+    table = Table(("damage", "verdict", "rules", "line"), tuple(trial.cells() for trial in trials), frozenset({"line"}))
     detected = [trial for trial in trials if trial.caught and not trial.missed]
     sentence = f"{len(detected)} of {len(trials)} kinds of damage detected."
     rows = [pick_attributes(trial, "damage", "caught", "possible", "missed", "line") for trial in trials]

@@ -10,12 +10,12 @@ from enum import StrEnum
 from typing import Any
 
 from votesync_cli.jsonlines import pick_attributes
-from votesync_cli.notes import Note, Weight, list_separate_lines
+from votesync_cli.notes import Note, list_separate_lines
 from votesync_cli.result import PagePart, Quote, plural
 from votesync_cli.verify.answers import Code, Finding, Question, build_answer_table
 from votesync_cli.verify.conclusion import NEEDS_FORMAT, Conclusion, Result, decide, show_idle_nodes
 from votesync_cli.verify.summary import describe_report
-from votesync_cli.verify.wording import NEEDS_ON_BLOCKS, RuleRow, capitalize, describe_failure, describe_success, rename_blocks
+from votesync_cli.verify.wording import RuleRow, capitalize, describe_failure, describe_success
 
 MAX_SHOWN = 3  # causes, and repairs
 
@@ -66,14 +66,12 @@ class Counterexample:
         places: The lines that show it.
         votes: The related events of the vote logs.
         hint: A sentence about its likely cause or its remedy; it may be empty.
-        on_terminal: What a terminal shows instead of `what`, with messages and lines for blocks and bytes; it may be empty.
     """
 
     what: str
     places: tuple[Place, ...] = ()
     votes: tuple[Mapping[str, Any], ...] = ()
     hint: str = ""
-    on_terminal: str = ""
 
     @property
     def quote(self) -> Quote:
@@ -104,14 +102,13 @@ class Counterexample:
 class Coverage:
     """How much of a run the evidence covers for a rule: `checked` of `total` units, such as "message" or "round".
 
-    `noun` is the user's word for the unit, if that is another. `on_terminal` counts the same in another unit than bytes.
+    `noun` is the user's word for the unit, if that is another.
     """
 
     checked: int
     total: int
     unit: str
     noun: str = ""
-    on_terminal: Coverage | None = field(default=None, compare=False)
 
     @property
     def is_complete(self) -> bool:
@@ -194,7 +191,6 @@ class Diagnosis:
     quote: tuple[tuple[str, str], ...] = ()
     hint: str = ""
     file: str = ""
-    on_terminal: str = ""  # as in `Counterexample`
 
 
 @dataclass(frozen=True, slots=True)
@@ -338,9 +334,7 @@ class Report:
     def _summarize_rules(self, file: str = "the file") -> str:
         if self.malformed == "own" and not self.failed:
             return f"{file} has {plural(self.whole_lines, 'line')} in a format of your own, so the order is not tested"
-        rules = [_reword_for_terminal(verdict).to_json() for verdict in self.verdicts]
-        totals = pick_attributes(self, "size", "blocks", "rounds", "unchecked_bytes", "unanswered", "whole_lines", "last_round")
-        return describe_report(rules, totals, file)
+        return describe_report(self, file)
 
     @property
     def details(self) -> tuple[PagePart, ...]:
@@ -410,7 +404,7 @@ def _describe_rules(report: Report) -> Iterator[PagePart]:
     if report.is_empty:
         yield from stall
         return
-    rows = [_make_row(_reword_for_terminal(verdict)) for verdict in report.verdicts]
+    rows = [_make_row(verdict) for verdict in report.verdicts]
     yield from (*describe_failure(rows), *_describe_causes(report)) if report.failed else describe_success(rows)
     yield from _describe_repairs(report)
     yield from _describe_notes(report.findings)
@@ -479,7 +473,7 @@ def add_notes(report: Report, *notes: Note) -> Report:
 def _describe_notes(notes: Iterable[Note]) -> Iterator[PagePart]:
     """Yield the notes about the file and the evidence, each with its lines."""
     for note in notes:
-        if not note.is_about_run and note.weight is not Weight.REPETITION:
+        if not note.is_about_run and not note.repeats_table:
             yield note.sentence
             if note.quote:
                 yield Quote(note.quote)
@@ -510,19 +504,9 @@ def diagnose_violations(failed: Iterable[Verdict]) -> tuple[Diagnosis, ...]:
             quote = Counterexample(
                 "", tuple(place for place in example.places if not place.last_line and place not in events)
             ).quote
-            diagnosis = Diagnosis(verdict.rule, example.what + more, min(lines, default=0), quote.lines, example.hint)
-            diagnoses.append(replace(diagnosis, on_terminal=example.on_terminal + more) if example.on_terminal else diagnosis)
+            diagnoses.append(Diagnosis(verdict.rule, example.what + more, min(lines, default=0), quote.lines, example.hint))
         seen_lines |= lines
     return tuple(diagnoses)
-
-
-def _reword_for_terminal(verdict: Verdict) -> Verdict:
-    """Return the verdict with a coverage and needs that speak of neither blocks nor bytes."""
-    coverage = verdict.coverage
-    if coverage is not None:
-        coverage = coverage.on_terminal or replace(coverage, unit=rename_blocks(coverage.unit))
-    needs = rename_blocks(verdict.needs) if verdict.needs in NEEDS_ON_BLOCKS else verdict.needs
-    return replace(verdict, coverage=coverage, needs=needs)
 
 
 def _make_row(verdict: Verdict) -> RuleRow:
@@ -544,7 +528,7 @@ def _describe_causes(report: Report) -> Iterator[PagePart]:
     causes = report.causes
     for diagnosis in causes[:MAX_SHOWN]:
         is_other_file = diagnosis.file not in ("", report.file)
-        what = diagnosis.on_terminal or diagnosis.what
+        what = diagnosis.what
         yield f"\nIn {diagnosis.file}, {what}." if is_other_file else f"\n{capitalize(what)}."
         if diagnosis.quote:
             yield Quote(diagnosis.quote)

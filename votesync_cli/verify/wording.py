@@ -11,9 +11,9 @@ from votesync_cli.verify.promises import RULES
 
 NEEDS_INTACT_FILE = "an undamaged file"  # instead of evidence, if that is not what a rule lacks
 NEEDS_KNOWN_FORM = "lines in the form that votesync's nodes write"
-NEEDS_BLOCK = "at least one block"
-NEEDS_ONE_TIME = "a block with a valid time"
-NEEDS_ALL_TIMES = "a time in each block"
+NEEDS_BLOCK = "at least one message"
+NEEDS_ONE_TIME = "a message with a valid time"
+NEEDS_ALL_TIMES = "a time in each message"
 NEEDS_ON_BLOCKS = (NEEDS_BLOCK, NEEDS_ONE_TIME, NEEDS_ALL_TIMES)
 NO_VOTE_EVENTS = "These nodes print no vote-log events (docs/reference/vote-log.md), so their votes cannot be checked."
 _COLUMNS = ("rule", "verdict", "detail")
@@ -76,11 +76,6 @@ def describe_failure(rows: Sequence[RuleRow]) -> Iterator[PagePart]:
             rules_by_label[f"{row.status}{reason}"].append(row.rule)
     for label, rules in rules_by_label.items():
         yield f"{label}: {', '.join(rules)}"
-
-
-def rename_blocks(phrase: str) -> str:
-    """Return a phrase as a terminal shows it, with "message" for "block". It must not contain any text of the user's."""
-    return phrase.replace("block", "message")
 
 
 def capitalize(text: str) -> str:

@@ -28,7 +28,7 @@ from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs
 from votesync_cli.evidence.runs.verdicts import Row, RunVerdict
-from votesync_cli.notes import Note, UnansweredMessage, Weight
+from votesync_cli.notes import Note, UnansweredMessage
 from votesync_cli.result import plural
 from votesync_cli.verify.check import Evidence, check, check_missing
 from votesync_cli.verify.client_starts import ClientStart, ClientStarts
@@ -222,7 +222,7 @@ def _read_votes(run_evidence: RunEvidence, notes: list[Note], keep_logs: bool) -
             cluster.take_snapshot()
         votes = load_votes(_chain_vote_logs(run_evidence))
         if cluster and not run_evidence.node_kind.is_built_in and not votes.event_count:
-            notes.append(Note(NO_VOTE_EVENTS, Weight.REPETITION))
+            notes.append(Note(NO_VOTE_EVENTS, repeats_table=True))
             return votes
         if not run_evidence.is_growing or votes.written_size >= run_evidence.size or time.monotonic() > deadline:
             return votes

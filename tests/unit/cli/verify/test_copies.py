@@ -45,7 +45,7 @@ def test_invariant_71_of_two_copies_nobody_knows_which_is_right(tmp_path):
     data = file_of(ROUNDS)
     verdict = judged(tmp_path, data, b"X" + data[1:])
     assert verdict.counterexample.what == "the copies of node 0, node 1 differ at byte 0"
-    assert verdict.counterexample.on_terminal == "the copies of node 0, node 1 differ at line 1"
+    assert verdict.counterexample.what == "the copies of node 0, node 1 differ at line 1"
 
 
 def test_the_rule_is_left_out_where_the_nodes_share_one_file(tmp_path):

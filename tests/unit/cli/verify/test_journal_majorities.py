@@ -198,7 +198,7 @@ def test_a_compacted_journal_covers_the_whole_file(tmp_path, changed, size, resu
 def test_the_rounds_that_a_file_lacks_are_counted_after_a_checkpoint(tmp_path):
     write_compacted(tmp_path)
     verdict = judge(tmp_path, file_of(ROWS[:3]), is_project=True)
-    assert str(verdict.coverage.on_terminal) == "3 of 4 rounds"
+    assert str(verdict.coverage) == "3 of 4 rounds"
     assert "votesync up" in verdict.needs
 
 

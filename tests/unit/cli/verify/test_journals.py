@@ -44,7 +44,7 @@ def test_a_file_that_lacks_decided_rounds_passes_only_while_the_nodes_run(tmp_pa
     rounds = five(tmp_path, decided=9)
     verdict = judged(tmp_path, file_of(ROUNDS)[:size])
     assert (verdict.status, verdict.coverage.checked, verdict.coverage.total) == (Status.NOT_CHECKED, size, rounds[-1].end)
-    assert str(verdict.coverage.on_terminal) == f"{sum(each.end <= size for each in rounds)} of 10 rounds"
+    assert str(verdict.coverage) == f"{sum(each.end <= size for each in rounds)} of 10 rounds"
     assert (
         verdicts(tmp_path, file_of(ROUNDS)[:size], journals=find_journal_dirs(tmp_path), is_running=True)["agreement"].status
         == "PASS"
@@ -215,7 +215,7 @@ def test_the_journal_of_a_node_that_is_behind_does_not_accuse_the_file(tmp_path)
     verdict = judged(tmp_path, file_of(ROUNDS))
     assert (verdict.status, verdict.coverage.checked) == (Status.NOT_CHECKED, len(file_of(ROUNDS[:6])))
     covered, total = (len(file_of(rounds).splitlines()) for rounds in (ROUNDS[:6], ROUNDS))
-    assert str(verdict.coverage.on_terminal) == f"{covered} of {total} lines"
+    assert str(verdict.coverage) == f"{covered} of {total} lines"
 
 
 def test_journals_are_not_modified(tmp_path):

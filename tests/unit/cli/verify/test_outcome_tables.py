@@ -23,11 +23,11 @@ from tests.support.run_reports import (
     conclude,
     make_report,
 )
-from votesync_cli.notes import Note, ServiceTable, Weight
+from votesync_cli.notes import Note, ServiceTable
 from votesync_cli.operations.run_outcome import add_next_step, apply_facts
 from votesync_cli.result import FileContent, Table
 from votesync_cli.verify.answers import Code, Finding, Question
-from votesync_cli.verify.next_step import NextStep
+from votesync_cli.verify.next_step import format_next_step
 from votesync_cli.verify.run_facts import ChaosFacts, IdleNode, RunFacts, RunState, summarize_file
 from votesync_cli.verify.verdict import (
     Counterexample,
@@ -319,7 +319,7 @@ def test_a_counterexample_quotes_all_its_evidence():
 def list_parts(verdict, state, is_built_in, **fields):
     """Return the names of the parts of a report's text, in their order."""
     table = ServiceTable(Table(("service",), (("<services>",),)), "", has_last_lines=True)
-    notes = Note("<note>"), Note("<repetition>", Weight.REPETITION), Note("", is_about_run=True, table=table)
+    notes = Note("<note>"), Note("<repetition>", repeats_table=True), Note("", is_about_run=True, table=table)
     report = judge(add_notes(make_report(verdict, NO_LOSS, file="<file>", **fields), *notes), state, is_built_in=is_built_in)
     *details, result, step = add_next_step(report, "<step>").page
     assert result == report.conclusion.sentence
@@ -355,7 +355,7 @@ def test_a_failure_shows_three_causes_and_counts_the_others():
 @pytest.mark.parametrize(
     "step",
     [
-        pytest.param(NextStep("Test it:", "votesync chaos"), id="from a check"),
+        pytest.param(format_next_step("Test it:", "votesync chaos"), id="from a check"),
         pytest.param("Test it:\n  votesync chaos", id="as a run has stored it"),
     ],
 )

@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.verify_builders import file_of, good_rounds, report, write_histories
 from tests.support.vote_builders import NODES, load_logs, logs_of
-from votesync_cli.notes import Note, Weight
+from votesync_cli.notes import Note
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.verdict import add_notes
 from votesync_cli.verify.wording import NO_VOTE_EVENTS
@@ -31,7 +31,7 @@ def test_with_all_evidence_three_sentences_answer_the_question(tmp_path):
 
 def test_a_brief_pass_has_the_table_and_one_sentence(tmp_path):
     result = report(tmp_path, GOOD, write_histories(tmp_path, ROUNDS), votes=load_logs(logs_of(ROUNDS)))
-    result = add_notes(replace(result, last_round=12), Note(NO_VOTE_EVENTS, Weight.REPETITION))
+    result = add_notes(replace(result, last_round=12), Note(NO_VOTE_EVENTS, repeats_table=True))
     assert len(below_table(result)) == 5
     assert below_table(replace(result, is_brief=True)) == []
     assert below_table(add_notes(replace(result, is_brief=True), Note("A note."))) == ["A note."]
@@ -43,7 +43,7 @@ def test_a_terminal_says_which_rounds_it_counts(tmp_path, last_round, end):
 
 
 def test_the_weight_of_a_note_does_not_depend_on_its_text(tmp_path):
-    result = add_notes(report(tmp_path, GOOD), Note("The same."), Note("The same.", Weight.REPETITION))
+    result = add_notes(report(tmp_path, GOOD), Note("The same."), Note("The same.", repeats_table=True))
     assert below_table(replace(result, is_brief=True)) == ["The same."]
 
 
