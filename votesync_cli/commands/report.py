@@ -29,7 +29,7 @@ from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.run_outcome import Request
+from votesync_cli.operations.run_outcome import MissingFile, Request
 from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
 from votesync_cli.operations.verification import CheckOptions, check_run, conclude_run
 from votesync_cli.result import CommandResult
@@ -43,7 +43,7 @@ from votesync_cli.views.report.model import ReportEvidence, RunReport, build_rep
 from votesync_cli.views.report.page import render_html
 from votesync_cli.views.report.plots import draw_report_plots
 from votesync_cli.views.report.scan import scan_rounds
-from votesync_cli.views.report.tables import build_headline, list_answer_tables
+from votesync_cli.views.report.tables import build_headline, list_answer_tables, list_last_steps
 from votesync_cli.views.timeline.building import read_windows, save_page
 from votesync_cli.views.timeline.verdict import locate_violations
 
@@ -89,7 +89,7 @@ def report(
         save_page(markdown, [render_markdown(model)])
     result = model.verdict.conclusion.page if model.verdict else [": ".join(build_headline(model))]
     # The exit code says that the report was written, whatever the result is.
-    return CommandResult((*model.story, *list_answer_tables(model), *result), list(model.to_json()))
+    return CommandResult((*model.story, *list_last_steps(model), *list_answer_tables(model), *result), list(model.to_json()))
 
 
 def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False, run: str = "") -> RunReport:
@@ -138,9 +138,10 @@ def _check_for_report(
     options = CheckOptions(saves="if it differs", request=Request(is_about_run=True, run=run), keeps_logs=True)
     try:
         checked = check_run(found, options)
-    except (Inconclusive, FileNotFoundError):  # there is no file, and no proof that there was one
+    except (Inconclusive, FileNotFoundError) as error:  # there is no file, and no proof that there was one
         log_suppressed_error()
-        return found, None, read_run_histories(found)
+        result = error.report if isinstance(error, MissingFile) and error.report.decision else None
+        return found, result, read_run_histories(found)
     verdict = conclude_run(checked._replace(report=replace(checked.report, may_be_stale=may_be_stale)), options)
     sources = {*checked.run_evidence.problems, *checked.run_evidence.notes, NO_VOTE_EVENTS}  # the report says that in its words
     notes = [note for note in drop_false_leads(verdict) if note.sentence not in sources]

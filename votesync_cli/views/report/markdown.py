@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from textwrap import dedent
 
 from votesync_cli.evidence.votelog.text import sparkline
-from votesync_cli.result import Table
+from votesync_cli.result import Quote, Table
 from votesync_cli.views.report import tables
 from votesync_cli.views.report.model import RunReport
 from votesync_cli.views.report.tables import ShortenedTable
@@ -44,7 +45,12 @@ def _blocks(model: RunReport) -> Iterator[str]:
     word, sentence = tables.build_headline(model)
     yield f"# votesync report: {escape_markdown(model.title)}"
     yield from map(escape_markdown, model.story)
-    yield f"**{word}.** {escape_markdown(sentence)}"
+    yield f"**{word}**: {escape_markdown(sentence)}"
+    step, _, commands = tables.get_next_step(model).partition("\n")
+    yield escape_markdown(step)
+    yield commands and code_block(dedent(commands))
+    for part in tables.list_last_steps(model):
+        yield code_block(tables.format_quote(part)) if isinstance(part, Quote) else escape_markdown(str(part))
     yield from map(markdown_table, tables.list_answer_tables(model))
     yield from (f"*{escape_markdown(note)}*" for note in model.notes)
     if model.outages or model.fault_spans:

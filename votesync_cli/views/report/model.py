@@ -205,7 +205,8 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
     highlights = find_highlights(stats.rounds, recording.events, evidence.scan.failures, evidence.violations)
     highlights = draw_highlights(highlights, evidence.votes, evidence.violations)
     waits = sorted(client_stats.waits)
-    sources = {"file": verdict, "histories": evidence.clients, "votes": recording.events or not evidence.logs_votes}
+    has_file = verdict and verdict.verdicts
+    sources = {"file": has_file, "histories": evidence.clients, "votes": recording.events or not evidence.logs_votes}
     return RunReport(
         title=title,
         source=verdict.file if verdict else title,

@@ -14,11 +14,10 @@ from typing import NamedTuple
 
 from votesync_cli.evidence.votelog.recording import session_sort_key
 from votesync_cli.evidence.votelog.text import format_duration, format_round_duration
-from votesync_cli.result import Table, plural
+from votesync_cli.result import PagePart, Quote, Table, plural
 from votesync_cli.verify.conclusion import Result
 from votesync_cli.verify.promises import promise_of
-from votesync_cli.verify.verdict import Status, Verdict, show_answers
-from votesync_cli.verify.wording import capitalize
+from votesync_cli.verify.verdict import Status, Verdict, show_answers, show_finding_lines
 from votesync_cli.views.report.clients import ClientStats, Overtaken
 from votesync_cli.views.report.event_rows import omit_refused_input
 from votesync_cli.views.report.highlights import Highlight
@@ -62,8 +61,18 @@ def build_headline(model: RunReport) -> tuple[str, str]:
     """Return the result of the run, and its reason."""
     verdict = model.shown_verdict
     if verdict is None:
-        return Result.INCONCLUSIVE.value, model.missing.get("file", "Nothing was checked.")
-    return verdict.verdict, f"{capitalize(verdict.conclusion.clause)}."
+        return Result.INCONCLUSIVE.value, "there is no file to check."
+    return verdict.verdict, f"{verdict.conclusion.clause}."
+
+
+def get_next_step(model: RunReport) -> str:
+    """Return the sentence and the commands that follow the result; "" if there are none."""
+    return str(model.verdict.conclusion.next_step) if model.verdict else ""
+
+
+def list_last_steps(model: RunReport) -> list[PagePart]:
+    """Return a sentence and the quoted steps for each finding of the slow test."""
+    return list(show_finding_lines(model.verdict.conclusion)) if model.verdict else []
 
 
 def list_answer_tables(model: RunReport) -> tuple[Table, ...]:
@@ -87,7 +96,13 @@ def format_counterexample(verdict: Verdict) -> str:
     """Return the lines that show the violation, quoted from their files."""
     if verdict.counterexample is None:
         return ""
-    return "\n".join(f"{location:>8} | {line}"[:600] for location, line in verdict.counterexample.quote.lines[:40])
+    return format_quote(verdict.counterexample.quote)
+
+
+def format_quote(quote: Quote) -> str:
+    """Return quoted lines, each after its location."""
+    width = max([8, *(len(location) for location, _ in quote.lines)])
+    return "\n".join(f"{location:>{width}} | {line}"[:600] for location, line in quote.lines[:40])
 
 
 # --- the run in numbers ---
