@@ -23,8 +23,10 @@ from votesync_cli.lab.grade.failure_report import FailureReport as Story
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
 from votesync_cli.lab.grade.promises import PROMISES
 from votesync_cli.notes import Note
+from votesync_cli.operations.run_outcome import apply_facts
 from votesync_cli.operations.sending.lines import describe_replies
 from votesync_cli.result import CommandResult, Result, Said
+from votesync_cli.verify.run_facts import RunFacts, RunState, summarize_file
 from votesync_cli.verify.self_test import DamageTrial, trial_table
 from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
 from votesync_cli.views.bench.figures import build_bench_result
@@ -59,12 +61,14 @@ def _status(node: int, **overrides: Any) -> NodeStatus:
 
 
 def _report(*verdicts: Verdict, notes: tuple[str, ...] = ()) -> Report:
-    return Report("shared_data/output.txt", 62_000, 1000, 412, 5, 0.125, verdicts, tuple(map(Note, notes)))
+    report = Report("shared_data/output.txt", 62_000, 1000, 412, 5, 0.125, verdicts, tuple(map(Note, notes)))
+    return apply_facts(report, RunFacts(summarize_file(report), RunState(), is_built_in=True))
 
 
 PASSED_VERDICTS = (
-    Verdict("framing", Status.PASS, "every one of the 62,000 bytes belongs to a block or a separator"),
-    Verdict("order", Status.PASS, "1,000 blocks sorted inside their rounds"),
+    Verdict("framing", Status.PASS, "every one of the 62,000 bytes belongs to a message or a separator"),
+    Verdict("order", Status.PASS, "1,000 messages sorted inside their rounds"),
+    Verdict("no-loss", Status.PASS, "1,000 acknowledged messages"),
     Verdict("one-writer", Status.PASS, "388 turns of 412 rounds, no two valid at the same time"),
     Verdict("agreement", Status.NOT_CHECKED, "", "the nodes' journals (--journals DIR)"),
 )
@@ -104,7 +108,7 @@ BENCH: dict[str, Any] = {
 NEXT = "  votesync tail -f  watch the votes\n  votesync kill 4   break something"
 
 
-PASSED_RUN = RunVerdict([{"verdict": "PASS"}], by="verify", at="2026-11-24T03:31Z")
+PASSED_RUN = RunVerdict(by="verify", at="2026-11-24T03:31Z", conclusion=_report(*PASSED_VERDICTS).conclusion)
 
 
 def _recorded_run(day: int, *, latest: bool) -> RunSummary:
@@ -177,6 +181,7 @@ def sample_results() -> dict[str, Result]:
         Operation("create", "cluster_sync_1", "node", "not created yet"),
         Operation("start", "client_1", "client", "exited"),
     ]
+    failed = _report(*PASSED_VERDICTS[:2], FAILED_VERDICT)
     return {
         "up": Said("up", up_text, {}),
         "up_dry_run": describe_plan("lab", "local", steps),
@@ -221,9 +226,8 @@ def sample_results() -> dict[str, Result]:
             60.0,
             (outcome,),
             CHAOS_COUNTS,
-            ("shared_data/output.txt violates real-time.",),
-            (),
-            _report(*PASSED_VERDICTS[:2], FAILED_VERDICT).page,
+            failed.conclusion,
+            failed.details,
             timeline_table(
                 [TimelineRow(10.0, "chaos", "delay 2 80 ± 20 ms starts at 2"), TimelineRow(11.25, "node 0", "leads term 2")],
                 9.5,
@@ -247,12 +251,12 @@ def sample_results() -> dict[str, Result]:
             "shared_data/output.txt",
             (
                 DamageTrial(
-                    "a block twice", ("no-duplicate",), ("session-order", "no-duplicate", "no-invention", "agreement"), 40
+                    "a message twice", ("no-duplicate",), ("session-order", "no-duplicate", "no-invention", "agreement"), 40
                 ),
                 DamageTrial("two rounds swapped", (), ()),
-                DamageTrial("a torn block", ("framing",), ()),
+                DamageTrial("a torn message", ("framing",), ()),
             ),
         ),
         "verify": _report(*PASSED_VERDICTS, notes=("No vote logs: there is no Docker Engine.",)),
-        "verify_fails": _report(*PASSED_VERDICTS[:2], FAILED_VERDICT),
+        "verify_fails": failed,
     }

@@ -322,11 +322,6 @@ class Report:
         return self.size == 0 and not self.failed
 
     @property
-    def is_fully_checked(self) -> bool:
-        """Whether the evidence covered every rule for all of the file."""
-        return not self.unchecked and not self.unchecked_bytes
-
-    @property
     def sentence(self) -> str:
         """Which rules the file passes or violates, in one sentence that names it. `conclusion` has the result of the run."""
         return f"{self._summarize_rules(self.file)}."

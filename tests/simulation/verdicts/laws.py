@@ -82,7 +82,7 @@ class Trial:
         run = self._recording.run
         rng = self._rng
         report = self._expect_no_failure(run, "complete evidence")
-        self._outcome.counts["fully checked with complete evidence"] += report.is_fully_checked
+        self._outcome.counts["fully checked with complete evidence"] += not report.unchecked
         if self._recording.has_all_histories:
             for verdict in report.unchecked:
                 self._outcome.counts[f"with all histories, not fully checked: {verdict.rule}"] += 1
@@ -117,7 +117,7 @@ class Trial:
             self._outcome.counts["law 3"] += 1
             after = self._verify(less + replace(changes.reduce_evidence(run, rng), journals=()))
             if not after.failed:
-                self._report(3, f"{corrupt.__name__}: {_describe(before)}; but with more evidence: {after.summary.text}")
+                self._report(3, f"{corrupt.__name__}: {_describe(before)}; but with more evidence: {after.sentence}")
 
     def _check_line(self, report: Report, run: Run, corrupt) -> None:
         """With any evidence, the first diagnosis names the first line that was changed."""
@@ -176,7 +176,7 @@ class Trial:
         self._outcome.counts["law 2"] += 1
         report = self._verify(run)
         if not report.failed:
-            self._report(2, f"{what}: {report.summary.text}")
+            self._report(2, f"{what}: {report.sentence}")
         return report
 
     def _report(self, law: int, text: str) -> None:

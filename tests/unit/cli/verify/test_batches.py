@@ -52,7 +52,7 @@ def test_the_first_message_and_the_first_block_without_one_are_remembered():
     for checker in feed_in_each_way("free a1 free b2 #", FramingChecker):
         assert checker.first_message == (b"a", b"1", b"1")
         assert checker.first_free_form.line == 1
-        assert checker.finish().detail == "4 blocks, 1 separator; 2 free-form messages"
+        assert checker.finish().detail == "4 messages, 1 separator; 2 free-form messages"
 
 
 @pytest.mark.parametrize(

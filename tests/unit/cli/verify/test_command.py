@@ -27,7 +27,7 @@ def run(directory: Path, *arguments: object, code: int | None = 0):
 
 def test_exit_code_0_if_all_rules_hold(tmp_path):
     out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS))).stdout
-    assert f"{passes_without(HISTORIES, VOTES, JOURNALS)} (50 blocks in 10 rounds)" in out
+    assert f"{passes_without(HISTORIES, VOTES, JOURNALS)} (50 messages in 10 rounds)" in out
 
 
 def test_exit_code_1_for_a_violation(tmp_path):
@@ -127,7 +127,7 @@ def test_a_copy_is_judged_by_what_it_says(tmp_path, change, difference):
 
 def test_an_empty_line_inside_a_copy_is_a_violation_that_is_named(tmp_path):
     out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS[:1]) + b"\n" + file_of(ROUNDS[1:])), code=1).stdout
-    assert "Line 12: an empty line, which is not a block and not a separator." in out
+    assert "Line 12: an empty line, which is not a message and not a separator." in out
 
 
 def test_padding_that_is_the_same_in_every_line_leaves_the_spaces_of_a_message(tmp_path):

@@ -95,7 +95,7 @@ To get back what was decided, move the file away. The nodes write it again:
   mv output.txt damaged-1.txt
   votesync up
 
-output.txt violates no-loss, no-invention, agreement (50 blocks in 10 rounds).
+output.txt violates no-loss, no-invention, agreement (50 messages in 10 rounds).
 """)
     rows = list(report.to_json())
     assert [(cause["cause"], cause["line"]) for cause in rows[-1]["causes"]] == [("changed", 13)]
@@ -103,18 +103,18 @@ output.txt violates no-loss, no-invention, agreement (50 blocks in 10 rounds).
 
 
 SELF_TEST_CAUSES = {
-    "a block is removed": "deleted",
-    "a block is duplicated": "repeated",
-    "two blocks of a round are swapped": "swapped",
-    "two blocks of a session are swapped": "swapped",
+    "a message is removed": "deleted",
+    "a message is duplicated": "repeated",
+    "two messages of a round are swapped": "swapped",
+    "two messages of a session are swapped": "swapped",
     "a round is moved to the end": "moved",
     "a time is altered": "changed",
     "a text is altered": "changed",
     "a node id is altered": "changed",
-    "a block is invented": "added",
+    "a message is invented": "added",
     "the file ends in the middle of a line": "too-short",
     "the last separator is missing": "too-short",
-    "a block is truncated": "changed",
+    "a message is truncated": "changed",
     "a separator is duplicated": "added",
     "a separator lacks one #": "changed",
     "a round is split in two": "added",
@@ -258,4 +258,4 @@ def test_without_journals_violations_in_the_same_line_are_one_cause(tmp_path, ev
     assert not any("histor" in verdict.needs for verdict in report.verdicts)
     report = diagnosed(tmp_path, GOOD.replace(FIRST, FIRST + b"hello\n"), replace(evidence, journals=()))
     assert [verdict.rule for verdict in report.failed] == ["framing", "majority"]
-    assert sentences(report) == ["line 14: not a block and not a separator"]
+    assert sentences(report) == ["line 14: not a message and not a separator"]

@@ -56,7 +56,7 @@ def test_order_accepts(tmp_path, name):
 
 def test_the_detail_of_a_violated_rule_does_not_claim_that_it_holds(tmp_path):
     rules = verdicts(tmp_path, closed_round((2, "a", 1, "1"), (1, "b", 1, "1"), (3, "a", 1, "3")))
-    assert rules["order"].detail == "3 blocks checked"
+    assert rules["order"].detail == "3 messages checked"
     nothing = verdicts(tmp_path, b"nonsense\n")
     assert [nothing[rule].detail for rule in ("order", "session-order", "complete")] == ["", "", ""]
 

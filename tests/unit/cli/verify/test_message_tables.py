@@ -83,7 +83,7 @@ def test_a_client_may_count_from_its_first_number_again_after_a_recorded_restart
     [
         pytest.param(ROUND, {"recorded_size": len(ROUND)}, "PASS: the last round is complete", id="as recorded"),
         pytest.param(ROUND, {"recorded_size": len(ROUND) + 1}, "FAIL: 1 violation | the file has", id="shorter than recorded"),
-        pytest.param(b"", {}, "NOT CHECKED: needs at least one block", id="an empty file"),
+        pytest.param(b"", {}, "NOT CHECKED: needs at least one message", id="an empty file"),
         pytest.param(
             ROUND + BLOCK, {}, "may complete the file | the last round starts at line 4", id="nodes stopped within a round"
         ),
@@ -114,15 +114,15 @@ def test_a_round_that_is_still_being_written_is_no_violation(tmp_path, size, res
 
 def test_junk_that_was_appended_after_a_run_was_recorded_fails_the_framing(tmp_path):
     checked = check(write_output(tmp_path, ROUND + b"junk\n"), Evidence(recorded_size=len(ROUND)), len(ROUND))
-    assert describe_rule(checked, "framing").startswith("FAIL: 1 violation; 1 block, 1 separator | line 4:")
+    assert describe_rule(checked, "framing").startswith("FAIL: 1 violation; 1 message, 1 separator | line 4:")
     assert checked.unchecked_bytes == 5
 
 
 @pytest.mark.parametrize(
     ("rule", "result"),
     [
-        pytest.param("framing", "PASS: 2 blocks, 1 separator; 1 free-form message", id="its framing is right"),
-        pytest.param("order", "1 block without a valid time; needs a time", id="it has no time to sort by"),
+        pytest.param("framing", "PASS: 2 messages, 1 separator; 1 free-form message", id="its framing is right"),
+        pytest.param("order", "1 message without a valid time; needs a time", id="it has no time to sort by"),
         pytest.param("session-order", "checked for only 1 of 2 sessions", id="it has no number to follow"),
     ],
 )
@@ -136,7 +136,7 @@ def test_a_message_in_the_user_s_own_words_is_checked_as_far_as_possible(tmp_pat
         pytest.param(
             b"junk\n", "line 4 comes after line 1 in the same round, but has a smaller time", id="junk within the round"
         ),
-        pytest.param(FREE_FORM, "FAIL: 1 violation; 2 blocks checked", id="a message without a time within the round"),
+        pytest.param(FREE_FORM, "FAIL: 1 violation; 2 messages checked", id="a message without a time within the round"),
         pytest.param(SEPARATOR + b"junk\n", "PASS", id="a separator, and junk after it"),
     ],
 )

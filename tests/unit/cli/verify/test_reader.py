@@ -91,12 +91,12 @@ def test_chunk_boundaries_do_not_affect_the_result(size):
 @pytest.mark.parametrize(
     ("data", "line", "what"),
     [
-        (b"\x00\xff\xfe\n", 1, "not a block"),
-        (closed_round((1, "a", 5, "1")) + b"\n", 4, "not a block"),
+        (b"\x00\xff\xfe\n", 1, "not a message"),
+        (closed_round((1, "a", 5, "1")) + b"\n", 4, "not a message"),
         (b"Container 1 \nContainer 2 \nMensagem: client 2 time: 5 - message: 3\n", 1, "without its `Mensagem`"),
         (b"Mensagem: client 2 time: 5 - message: 3\n", 1, "without its `Container`"),
-        (SEPARATOR, 1, "without a block"),
-        (closed_round((1, "a", 5, "1")) + SEPARATOR, 4, "without a block"),
+        (SEPARATOR, 1, "without a message"),
+        (closed_round((1, "a", 5, "1")) + SEPARATOR, 4, "without a message"),
         (blocks((1, "a", 5, "1")) + b"#" * 55 + b"\n", 3, "has 56 #"),
         (blocks((1, "a", 5, "1")).replace(b"1 \n", b"1\n") + SEPARATOR, 1, "trailing space"),
         (blocks((1, "a", 5, "1")).replace(b"Container 1", b"Container 64") + SEPARATOR, 1, "between 0 and 63"),

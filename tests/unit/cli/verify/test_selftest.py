@@ -61,8 +61,8 @@ def test_a_damage_cannot_name_a_rule_that_does_not_exist():
 def test_with_only_the_file_it_shows_which_damage_needs_more_evidence(tmp_path):
     result = tried(tmp_path, file_of(ROUNDS), Evidence())
     uncaught = [trial["damage"] for trial in result.rows if not trial["caught"]]
-    assert {"a block is removed", "a node id is altered", "a round is split in two"} <= set(uncaught)
-    assert "two blocks of a round are swapped" not in uncaught
+    assert {"a message is removed", "a node id is altered", "a round is split in two"} <= set(uncaught)
+    assert "two messages of a round are swapped" not in uncaught
     assert result.exit_code == 0
 
 
@@ -85,7 +85,7 @@ def test_rounds_of_one_block_are_enough(tmp_path):
 
 
 def test_undetected_damage_fails_the_self_test():
-    result = trial_table("output.txt", [DamageTrial("a block is removed", possible=("no-loss",), caught=("framing",))])
+    result = trial_table("output.txt", [DamageTrial("a message is removed", possible=("no-loss",), caught=("framing",))])
     assert (result.exit_code, result.rows[0]["missed"]) == (1, True)
 
 

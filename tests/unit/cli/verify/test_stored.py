@@ -11,7 +11,6 @@ from tests.support.rules import name_unchecked, passes_all_but, rules_needing
 from tests.support.verify_builders import closed_round, file_of, good_rounds, write_histories, write_output
 from votesync_cli.evidence.runs import store
 from votesync_cli.verify.promises import HISTORIES, JOURNALS, VOTES
-from votesync_cli.verify.summary import summarize
 
 ROUNDS = good_rounds(10)
 FILE = file_of(ROUNDS)
@@ -35,13 +34,13 @@ def verify(run, *words, code):
 
 def test_garbage_after_the_recorded_bytes_fails(run):
     write_output(run, FILE + b"Container 0 \nMensagem: client 0 time: 1 - message: forged\ngarbage\n")
-    assert "Line 73: not a block and not a separator" in verify(run, code=1)
+    assert "Line 73: not a message and not a separator" in verify(run, code=1)
 
 
 def test_a_round_after_the_recorded_bytes_is_reported_as_not_checked(run):
     forged = closed_round((0, "0", 1, "forged"))
     write_output(run, FILE + forged)
-    assert f"the evidence does not cover the {len(forged)} bytes after them." in verify(run, code=0)
+    assert f"the evidence does not cover the lines after them." in verify(run, code=0)
     assert json.loads(verify(run, "--json", code=0).splitlines()[-1])["unchecked_bytes"] == len(forged)
 
 
@@ -49,7 +48,7 @@ def test_a_recorded_file_that_has_become_shorter_fails_without_other_evidence(ru
     for history in find_files(run, "history/*"):
         history.unlink()
     write_output(run, file_of(ROUNDS[:-1]))
-    assert f"but had {len(FILE):,} when the run was recorded" in verify(run, code=1)
+    assert "shorter than it was when the run was recorded" in verify(run, code=1)
 
 
 def test_a_file_that_was_deleted_from_a_run_fails(run):
@@ -68,22 +67,16 @@ def test_a_deleted_file_of_a_project_fails_only_if_messages_were_acknowledged(tm
     assert "The file violates no-loss" in votesync(tmp_path, "--engine", "local", "report").stdout
 
 
-def test_the_report_and_stored_rows_say_what_verify_says(run):
+def test_the_report_and_the_json_say_what_verify_says(run):
     (run / "history" / "client_2.jsonl").unlink()
     partly = ", ".join(rules_needing(HISTORIES))
     summary = (
         f"{passes_all_but(*rules_needing(HISTORIES, VOTES, JOURNALS))}; {partly} checked for only 20 of 30 messages; "
-        f"{name_unchecked(rules_needing(VOTES, JOURNALS))} (30 blocks in 10 rounds)."
+        f"{name_unchecked(rules_needing(VOTES, JOURNALS))} (30 messages in 10 rounds)."
     )
-    assert verify(run, code=0).endswith(f"output.txt {summary}\n")
-    assert summarize(list(map(json.loads, verify(run, "--json", code=0).splitlines()))) == ("PASS", f"The file {summary}")
+    sentence = json.loads(verify(run, "--json", code=0).splitlines()[-1])["sentence"]
+    assert sentence.endswith("as the clients' histories show for 20 of 30 messages.")
+    assert verify(run, code=0).endswith(f"output.txt {summary}\n{sentence}\n")
     report = " ".join(votesync(run.parent, "report", "--run", str(run)).stdout.split())
-    assert summary in report
+    assert sentence in report
     assert "Nothing was lost" not in report
-
-
-def test_rows_of_an_earlier_version_are_summarized():
-    rows = [{"rule": "order", "status": "PASS"}, {"rule": "no-loss", "status": "NOT CHECKED"}]
-    assert summarize(rows) is None
-    summary = summarize([*rows, {"verdict": "PASS", "size": 99, "blocks": 1, "rounds": 1}])
-    assert summary.text == "The file passes 1 of 2 rules; not checked: no-loss (1 block in 1 round)."

@@ -15,53 +15,38 @@ from votesync_cli.views.page import render_page_text
 
 ROUNDS = good_rounds(10, sessions=NODES)
 GOOD = file_of(ROUNDS)
-ONCE = "Every message is in the file exactly once."
-ORDER = "Each round is in timestamp order."
-VOTES = "A majority voted for each round, and only the node with the permission wrote."
 
 
 def below_table(result):
-    return render_page_text(result.page).partition("\n\n")[2].splitlines()[:-1]
+    """Return the lines between the table and the sentence on the rules."""
+    return render_page_text(result.details).partition("\n\n")[2].splitlines()[:-1]
 
 
-def test_with_all_evidence_three_sentences_answer_the_question(tmp_path):
-    result = report(tmp_path, GOOD, write_histories(tmp_path, ROUNDS), votes=load_logs(logs_of(ROUNDS)))
-    assert below_table(result) == [ONCE, ORDER, VOTES]
-
-
-def test_a_brief_pass_has_the_table_and_one_sentence(tmp_path):
+def test_a_pass_has_the_table_and_one_sentence(tmp_path):
     result = report(tmp_path, GOOD, write_histories(tmp_path, ROUNDS), votes=load_logs(logs_of(ROUNDS)))
     result = add_notes(replace(result, last_round=12), Note(NO_VOTE_EVENTS, repeats_table=True))
-    assert len(below_table(result)) == 5
-    assert below_table(replace(result, is_brief=True)) == []
-    assert below_table(add_notes(replace(result, is_brief=True), Note("A note."))) == ["A note."]
+    assert below_table(result) == []
+    assert below_table(add_notes(result, Note("A note."))) == ["A note."]
 
 
 @pytest.mark.parametrize(("last_round", "end"), [(10, "in 10 rounds)."), (12, "in 10 rounds, not counting empty rounds).")])
-def test_a_terminal_says_which_rounds_it_counts(tmp_path, last_round, end):
-    assert replace(report(tmp_path, GOOD), last_round=last_round, is_brief=True).page[-1].endswith(end)
+def test_the_text_says_which_rounds_it_counts(tmp_path, last_round, end):
+    assert replace(report(tmp_path, GOOD), last_round=last_round).sentence.endswith(end)
 
 
-def test_the_weight_of_a_note_does_not_depend_on_its_text(tmp_path):
+def test_whether_a_note_is_shown_does_not_depend_on_its_text(tmp_path):
     result = add_notes(report(tmp_path, GOOD), Note("The same."), Note("The same.", repeats_table=True))
-    assert below_table(replace(result, is_brief=True)) == ["The same."]
-
-
-def test_the_file_alone_shows_only_the_order(tmp_path):
-    assert below_table(report(tmp_path, GOOD)) == [ORDER]
+    assert below_table(result) == ["The same."]
 
 
 def test_a_sentence_says_how_far_it_was_checked(tmp_path):
     result = report(tmp_path, GOOD, write_histories(tmp_path, ROUNDS)[:3], votes=load_logs(logs_of(ROUNDS[:4])))
     lines = below_table(result)
-    assert lines[:4] == [
-        "The 30 of 50 messages that could be checked are in the file exactly once.",
-        ORDER,
-        "In the 4 of 10 rounds that could be checked, a majority voted for each round.",
-        "In the 4 of 10 rounds that could be checked, only the node with the permission wrote.",
-    ]
-    assert lines[4].startswith("A full check of no-loss, no-duplicate, no-invention, real-time needs the complete histories of")
-    assert "(" not in lines[4], "nothing shows why they are missing"
+    assert (
+        "real-time checked for only 30 of 50 messages; one-writer, majority checked for only 4 of 10 rounds" in result.sentence
+    )
+    assert lines[0].startswith("A full check of no-loss, no-duplicate, no-invention, real-time needs the complete histories of")
+    assert "(" not in lines[0], "nothing shows why they are missing"
 
 
 def test_numbers_that_jump_are_pointed_out(tmp_path):
@@ -90,7 +75,7 @@ def test_a_repair_that_is_logged_in_parts_is_shown_once(tmp_path):
     kept = {"event": "kept", "ts": 2e9, "file": "output-kept-0-ab.txt", "start": 0, "end": 900}
     result = with_events(tmp_path, kept, repaired(2e9, 40, 900), repaired(2e9 + 0.1, 900, 1500), repaired(2e9, 1, 2, "journal"))
     sentence, where = below_table(result)[-2:]
-    assert re.fullmatch(r"Node 1 found the file damaged at 2033-05-1\d [\d:]{8}, and repaired bytes 40 to 1,500\.", sentence)
+    assert re.fullmatch(r"Node 1 found the file damaged at 2033-05-1\d [\d:]{8}, and repaired lines 2 to \d+\.", sentence)
     assert where == "  What it replaced is in output-kept-0-ab.txt."
     assert result.exit_code == 0
 
@@ -103,40 +88,35 @@ def test_every_repair_is_counted_and_in_the_json(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("data", "in_pipe", "on_terminal"),
+    ("data", "words"),
     [
-        (GOOD, "(50 blocks in 10 rounds)", "(50 messages in 10 rounds)"),
-        (GOOD + b"x\n", "not a block and not a separator", "Line 111: not a message and not a separator"),
-        (GOOD + b"Container 1 \n", "a line or a block", "a line or a message (line 111)"),
-        (GOOD.replace(b" time:", b" at", 1), "49 of 50 blocks", "order checked for only 49 of 50 messages"),
-        (GOOD.replace(b" time:", b" at"), "needs a block with", "needs a message with a valid time"),
+        (GOOD, "(50 messages in 10 rounds)"),
+        (GOOD + b"x\n", "Line 111: not a message and not a separator"),
+        (GOOD + b"Container 1 \n", "a line or a message (line 111)"),
+        (GOOD.replace(b" time:", b" at", 1), "order checked for only 49 of 50 messages"),
+        (GOOD.replace(b" time:", b" at"), "needs a message with a valid time"),
     ],
     ids=["whole", "foreign line", "torn", "one without a time", "all without a time"],
 )
-def test_a_terminal_says_messages_where_a_pipe_says_blocks(tmp_path, data, in_pipe, on_terminal):
+def test_the_text_speaks_of_messages_and_lines(tmp_path, data, words):
     result = replace(report(tmp_path, data), file="output.txt")
-    shown = render_page_text(replace(result, is_brief=True).page)
-    assert in_pipe in render_page_text(result.page)
-    assert on_terminal in shown
+    shown = render_page_text(result.page)
+    assert words in shown
     assert not re.search("block|byte", shown)
 
 
 @pytest.mark.parametrize(
     ("start", "end", "part"), [(0, 13, "line 1"), (13, len(GOOD), "lines 2 to 110"), (0, 9000, "bytes 0 to 9,000")]
 )
-def test_a_terminal_names_the_lines_of_a_repair_if_the_file_has_them(tmp_path, start, end, part):
+def test_the_text_names_the_lines_of_a_repair_if_the_file_has_them(tmp_path, start, end, part):
     result = with_events(tmp_path, repaired(2e9, start, end))
-    assert below_table(replace(result, is_brief=True))[-2].endswith(f"and repaired {part}.")
-    assert replace(result, is_brief=True).page[-1] == "But the file was changed and then repaired (see above)."
-    assert result.page[-1] == result.sentence
+    assert below_table(result)[-1].endswith(f"and repaired {part}.")
 
 
-def test_a_terminal_counts_the_lines_that_the_evidence_covers(tmp_path):
-    assert replace(report(tmp_path, GOOD), unchecked_bytes=9, is_brief=True).page[-1].startswith("The first 110 lines of")
+def test_the_text_counts_the_lines_that_the_evidence_covers(tmp_path):
+    assert replace(report(tmp_path, GOOD), unchecked_bytes=9).sentence.startswith("The first 110 lines of")
 
 
 def test_bytes_that_no_node_had_written_were_missing_but_not_damaged(tmp_path):
     result = with_events(tmp_path, repaired(2e9, len(GOOD), len(GOOD) + 100))
-    assert "found the file damaged" in below_table(result)[-1], "a pipe keeps the released sentence"
-    assert "found the file incomplete" in replace(result, is_brief=True).page[-3]
-    assert replace(result, is_brief=True).page[-1] == "But the file was incomplete and then repaired (see above)."
+    assert "found the file incomplete" in below_table(result)[-1]
