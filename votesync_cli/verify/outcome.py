@@ -17,6 +17,7 @@ from votesync_cli.verify.conclusion import (
 )
 from votesync_cli.verify.findings import join_names
 from votesync_cli.verify.own_nodes import check_own_nodes
+from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.questions import (
     Findings,
     check_users_nodes,
@@ -47,7 +48,8 @@ def decide_outcome(facts: RunFacts) -> Conclusion:
         found += _check_strictly(facts)
     conclusion = decide(found, _choose_needs(facts))
     if facts.is_only_text and conclusion.result is Result.PASS and not facts.is_strict:
-        rests_on = "the text and the evidence that you have named were" if facts.file.is_lossless else "the text was"
+        has_evidence = any(RULES[rule].needs for rule in (*facts.file.passed_rules, *facts.file.partly_checked_rules))
+        rests_on = "the text and the evidence that you have named were" if has_evidence else "the text was"
         conclusion = conclusion._replace(clause=f"{conclusion.clause}, but only {rests_on} checked")
     return conclusion._replace(idle_nodes=list(_describe_idle_nodes(facts)))
 

@@ -496,7 +496,9 @@ def check_format(facts: RunFacts) -> Findings:
         yield on_format(Code.OWN_FORMAT, f"{file.content} in a format of your own, so no messages are counted or sorted")
     elif file.has_damaged_lines:
         yield on_format(Code.NO_EVIDENCE, "some lines are damaged")
+    elif not file.size:
+        yield on_format(Code.EMPTY_FILE, "the file is empty, so there is nothing to check")
     elif not file.rounds:
-        yield on_format(Code.NO_EVIDENCE if file.size else Code.EMPTY_FILE, "the file has no whole round")
+        yield on_format(Code.NO_EVIDENCE, "the file has no whole round")
     else:
         yield on_format(Code.PASSED, "the file has only messages and separators")

@@ -69,9 +69,10 @@ def check_sections(
     if obstacle:
         prints_nothing = obstacle == explain_unusable_sections((), lines=())
         return result, Note(f"Mutual exclusion was not checked: {obstacle}.", is_in_outcome=prints_nothing)
-    return result, Note(
-        f"No two nodes were in the critical section at once ({plural(total, 'section')}).", repeats_table=coverage.is_complete
-    )
+    sentence = f"No two nodes were in the critical section at once ({plural(total, 'section')})."
+    if coverage.is_complete:
+        return result, Note(sentence, repeats_table=True)
+    return result, Note(f"{sentence} That covers only {coverage}.")
 
 
 def withdraw_overlaps(result: RuleResult) -> tuple[RuleResult, Note]:

@@ -17,6 +17,8 @@ MAX_NAMED_RULES = 3  # if more rules have no evidence, they are counted instead 
 
 def describe_report(report: Report, file: str) -> str:
     """Return a clause about `file`, of which this is the report."""
+    if report.malformed == "own" and not report.failed:
+        return f"{file} has {plural(report.whole_lines, 'line')} in a format of your own, so the order is not tested"
     text = _describe_rules(report, file)
     if unanswered := report.unanswered:
         text += f"; {plural(unanswered, 'message')} {'has' if unanswered == 1 else 'have'} no answer"

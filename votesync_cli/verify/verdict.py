@@ -282,8 +282,9 @@ class Report:
         """The result, its reason, the five answers and the next step. Without a `decision`, it covers only the rules."""
         if self.decision is not None:
             return self.decision
-        findings = [Finding.of_broken_rule(verdict.rule, self._summarize_rules()) for verdict in self.failed]
-        findings.append(Finding.of(Question.FORMAT, Code.PASSED if self.size else Code.EMPTY_FILE, self._summarize_rules()))
+        clause = describe_report(self, "the file")
+        findings = [Finding.of_broken_rule(verdict.rule, clause) for verdict in self.failed]
+        findings.append(Finding.of(Question.FORMAT, Code.PASSED if self.size else Code.EMPTY_FILE, clause))
         return decide(findings, NEEDS_FORMAT)._replace(next_step=self.advice)
 
     @property
@@ -324,12 +325,7 @@ class Report:
     @property
     def sentence(self) -> str:
         """Which rules the file passes or violates, in one sentence that names it. `conclusion` has the result of the run."""
-        return f"{self._summarize_rules(self.file)}."
-
-    def _summarize_rules(self, file: str = "the file") -> str:
-        if self.malformed == "own" and not self.failed:
-            return f"{file} has {plural(self.whole_lines, 'line')} in a format of your own, so the order is not tested"
-        return describe_report(self, file)
+        return f"{describe_report(self, self.file)}."
 
     @property
     def details(self) -> tuple[PagePart, ...]:

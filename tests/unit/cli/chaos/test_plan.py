@@ -22,6 +22,8 @@ from votesync_cli.chaos.plan import (
 )
 from votesync_cli.chaos.results import ChaosResult, Counts, FaultRecord, TimelineRow, find_inconclusive_reasons, timeline_table
 from votesync_cli.result import Table
+from votesync_cli.verify.answers import Code, Finding, Question
+from votesync_cli.verify.conclusion import decide
 from votesync_cli.views.page import render_page_text as text_of
 
 COUNTS = Counts(under_load=9, acked=500, invoked=510, leader_changes=2, turns_taken_over=3, restarts=1)
@@ -124,17 +126,22 @@ def test_a_good_run_is_conclusive():
     assert find_inconclusive_reasons((OUTCOME,), COUNTS, 5, ()) == ()
 
 
+def conclude(reason):
+    return decide([Finding.of(Question.RUNS, reason, "the reason")], [Question.RUNS])
+
+
 @pytest.mark.parametrize(
-    ("wrong", "doubts", "verdict", "code"),
-    [((), (), "PASS", 0), (("lost",), ("few",), "FAIL", 1), ((), ("few",), "INCONCLUSIVE", 3)],
+    ("reason", "verdict", "code"),
+    [(Code.PASSED, "PASS", 0), (Code.HANG, "FAIL", 1), (Code.TOO_LITTLE_LOAD, "INCONCLUSIVE", 3)],
 )
-def test_the_verdict(wrong, doubts, verdict, code):
+def test_the_verdict(reason, verdict, code):
+    wrong = verdict == "FAIL"
     line = Table(("at", "what"), (("0.000 s", "kill leader"),)) if wrong else None
-    result = ChaosResult(5, 60.0, (OUTCOME,), COUNTS, wrong, doubts, ("the report",), line, Path("r"))
+    result = ChaosResult(5, 60.0, (OUTCOME,), COUNTS, conclude(reason), ("the report",), line, Path("r"))
     assert result.exit_code == code
-    assert text_of(result.page).splitlines()[-1].startswith(f"{verdict}: seed 5")
+    assert text_of(result.page).splitlines()[-1] == f"{verdict}: the reason."
     assert list(result.to_json())[-1]["verdict"] == verdict
-    assert ("Timeline:" in text_of(result.page)) == bool(wrong)
+    assert ("Timeline:" in text_of(result.page)) == wrong
 
 
 def test_the_timeline_shows_nearby_entries_and_counts_the_omitted_ones():
@@ -158,5 +165,5 @@ def test_a_leader_that_joined_after_the_plan_was_drawn_is_no_target():
 
 
 def test_the_result_has_no_figures_from_vote_logs_that_the_nodes_do_not_write():
-    result = ChaosResult(5, 60.0, (OUTCOME,), COUNTS, (), (), (), None, Path("r"), has_vote_logs=False)
-    assert result.page[-2] == f"{COUNTS.acked:,} messages acknowledged."
+    result = ChaosResult(5, 60.0, (OUTCOME,), COUNTS, conclude(Code.PASSED), (), None, Path("r"), has_vote_logs=False)
+    assert result.page[-3] == f"{COUNTS.acked:,} messages acknowledged."

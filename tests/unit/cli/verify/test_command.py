@@ -50,7 +50,7 @@ def test_exit_code_2_for_an_invalid_option(tmp_path):
 
 def test_exit_code_3_for_an_empty_file(tmp_path):
     out = run(tmp_path, write_output(tmp_path, b""), code=3).stdout
-    assert "is empty, so there is nothing to check" in out
+    assert out == "INCONCLUSIVE: the file is empty, so there is nothing to check.\n"
 
 
 def test_exit_code_4_for_an_unreadable_file(tmp_path):
@@ -177,6 +177,6 @@ def test_a_history_that_is_named_for_a_recorded_run_counts_as_a_whole(tmp_path):
 
 def test_strict_exits_with_3_unless_every_rule_is_fully_checked(tmp_path):
     file = write_output(tmp_path, file_of(ROUNDS))
-    assert "--strict requires every rule to be fully checked" in run(tmp_path, file, "--strict", code=3).stdout
+    assert "--strict needs a full check of no-loss" in run(tmp_path, file, "--strict", code=3).stdout
     assert json.loads(run(tmp_path, file, "--strict", "--json", code=3).stdout.splitlines()[-1])["verdict"] == "INCONCLUSIVE"
     run(tmp_path, write_output(tmp_path, file_of(ROUNDS)[:-60]), "--strict", code=1)

@@ -29,14 +29,14 @@ def test_invariant_71_copies_that_are_prefixes_of_each_other_pass(tmp_path):
 
 
 @pytest.mark.parametrize("odd", [0, 2], ids=["the judged one", "another one"])
-def test_invariant_71_the_first_byte_that_differs_is_named_and_its_node(tmp_path, odd):
+def test_invariant_71_the_first_line_that_differs_is_named_and_its_node(tmp_path, odd):
     data = file_of(ROUNDS)
     copies = [data] * 3
     at = data.index(b"Container 1") + len(b"Container ")
     copies[odd] = data[:at] + b"7" + data[at + 1 :]
     verdict = judged(tmp_path, *copies)
     assert (verdict.status, verdict.violations) == (Status.FAIL, 1)
-    assert verdict.counterexample.what == f"the copy of node {odd} differs from the others at byte {at}"
+    assert verdict.counterexample.what == f"the copy of node {odd} differs from the others at line 3"
     (place,) = verdict.counterexample.places
     assert (place.line, place.text, place.source) == (3, "Container 7 ", f"node {odd}")
 
@@ -44,7 +44,6 @@ def test_invariant_71_the_first_byte_that_differs_is_named_and_its_node(tmp_path
 def test_invariant_71_of_two_copies_nobody_knows_which_is_right(tmp_path):
     data = file_of(ROUNDS)
     verdict = judged(tmp_path, data, b"X" + data[1:])
-    assert verdict.counterexample.what == "the copies of node 0, node 1 differ at byte 0"
     assert verdict.counterexample.what == "the copies of node 0, node 1 differ at line 1"
 
 

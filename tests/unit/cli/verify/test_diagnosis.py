@@ -91,11 +91,13 @@ def test_a_changed_line_is_shown_as_it_is_and_as_it_was_decided(tmp_path, eviden
 Line 13 was changed after it was written.
   line 13 | Mensagem: client 0 time: 1001 - message: 7
   decided | Mensagem: client 0 time: 1001 - message: 2
+
+output.txt violates no-loss, no-invention, agreement (50 messages in 10 rounds).
+FAIL: the file violates no-loss, no-invention, agreement (50 messages in 10
+rounds).
 To get back what was decided, move the file away. The nodes write it again:
   mv output.txt damaged-1.txt
   votesync up
-
-output.txt violates no-loss, no-invention, agreement (50 messages in 10 rounds).
 """)
     rows = list(report.to_json())
     assert [(cause["cause"], cause["line"]) for cause in rows[-1]["causes"]] == [("changed", 13)]

@@ -173,23 +173,19 @@ def write_compacted(directory, node=0, nodes=1, decided=4, sessions=b""):
             f"PASS: 1 journal, decided up to round 4 (byte {4 * SIZE}); rounds up to 2 checked against checkpoint",
             id="an intact file",
         ),
-        pytest.param(
-            1, 4 * SIZE, f"FAIL: bytes 0 to {SIZE} do not match their hash", id="an edit in the first compacted round"
-        ),
-        pytest.param(
-            2, 2 * SIZE, f"FAIL: bytes {SIZE} to {2 * SIZE} do not match their hash", id="an edit in the last compacted round"
-        ),
+        pytest.param(1, 4 * SIZE, "FAIL: lines 1 to 3 do not match their hash", id="an edit in the first compacted round"),
+        pytest.param(2, 2 * SIZE, "FAIL: lines 4 to 6 do not match their hash", id="an edit in the last compacted round"),
         pytest.param(3, 4 * SIZE, "FAIL: line 8 is not what was decided: round 3", id="an edit after the checkpoint"),
         pytest.param(
             0,
             SIZE + 1,
-            f"FAIL: the file has {SIZE + 1} bytes, but node 0 has fsynced {2 * SIZE}",
+            "FAIL: the file has 4 lines, and is shorter than what node 0 has fsynced",
             id="a file that ends before the checkpoint",
         ),
     ],
 )
 def test_a_compacted_journal_covers_the_whole_file(tmp_path, changed, size, result):
-    """The checkpoint has hashes of the deleted rounds, so an edit there is still found, but only as a range of bytes."""
+    """The checkpoint has hashes of the deleted rounds, so an edit there is still found, but only as a range of lines."""
     write_compacted(tmp_path, decided=3)
     data = file_of(ROWS).replace(b"message: %d" % changed, b"message: x")[:size]
     assert describe(judge(tmp_path, data)).startswith(result)
@@ -386,7 +382,9 @@ def test_a_later_list_of_members_does_not_decide_an_earlier_round(tmp_path):
     [
         pytest.param((1, 1), "NOT CHECKED", id="both nodes have fsynced only the round that the file has"),
         pytest.param(
-            (1, 2), f"FAIL: the file has {SIZE} bytes, but node 1 has fsynced", id="one node has fsynced a second round"
+            (1, 2),
+            "FAIL: the file has 3 lines, and is shorter than what node 1 has fsynced",
+            id="one node has fsynced a second round",
         ),
     ],
 )

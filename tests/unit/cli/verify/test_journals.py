@@ -43,7 +43,7 @@ def test_equal_journals_and_their_rendering_pass(tmp_path):
 def test_a_file_that_lacks_decided_rounds_passes_only_while_the_nodes_run(tmp_path, size):
     rounds = five(tmp_path, decided=9)
     verdict = judged(tmp_path, file_of(ROUNDS)[:size])
-    assert (verdict.status, verdict.coverage.checked, verdict.coverage.total) == (Status.NOT_CHECKED, size, rounds[-1].end)
+    assert verdict.status is Status.NOT_CHECKED
     assert str(verdict.coverage) == f"{sum(each.end <= size for each in rounds)} of 10 rounds"
     assert (
         verdicts(tmp_path, file_of(ROUNDS)[:size], journals=find_journal_dirs(tmp_path), is_running=True)["agreement"].status
@@ -54,7 +54,7 @@ def test_a_file_that_lacks_decided_rounds_passes_only_while_the_nodes_run(tmp_pa
 def test_a_last_round_that_was_decided_and_written_must_be_in_the_file(tmp_path):
     five(tmp_path, decided=9)
     evidence = {"journals": find_journal_dirs(tmp_path), "votes": load_logs(logs_of(ROUNDS)), "is_original": True}
-    assert "were decided and written" in verdicts(tmp_path, file_of(ROUNDS[:-1]), **evidence)["agreement"].counterexample.what
+    assert "than what was written" in verdicts(tmp_path, file_of(ROUNDS[:-1]), **evidence)["agreement"].counterexample.what
 
 
 def test_the_file_must_contain_what_is_known_to_be_fsynced(tmp_path):
@@ -198,7 +198,7 @@ def test_damaged_journals_are_named_and_the_file_is_not_blamed(tmp_path, nodes, 
     of_copy = report(tmp_path, file_of(ROUNDS), journals=find_journal_dirs(tmp_path))
     assert "votesync" not in of_copy.failed[0].counterexample.hint, "a command would act on another cluster"
     result = report(tmp_path, file_of(ROUNDS), journals=find_journal_dirs(tmp_path), is_project=True)
-    assert result.summary.text.startswith(f"Damage in the {named} violates agreement; nothing is wrong with the file itself")
+    assert f"Damage in the {named} violates agreement; nothing is wrong with {result.file} itself" in result.sentence
     shown = result.failed[0].counterexample
     assert shown.what.endswith("00000001.log is unreadable from byte 64 on")
     assert "`votesync replace 1`" in shown.hint
@@ -213,7 +213,7 @@ def test_a_damaged_header_fails(tmp_path):
 def test_the_journal_of_a_node_that_is_behind_does_not_accuse_the_file(tmp_path):
     write(tmp_path, 4, chain(ROUNDS[:6]), 6)
     verdict = judged(tmp_path, file_of(ROUNDS))
-    assert (verdict.status, verdict.coverage.checked) == (Status.NOT_CHECKED, len(file_of(ROUNDS[:6])))
+    assert verdict.status is Status.NOT_CHECKED
     covered, total = (len(file_of(rounds).splitlines()) for rounds in (ROUNDS[:6], ROUNDS))
     assert str(verdict.coverage) == f"{covered} of {total} lines"
 

@@ -82,7 +82,9 @@ def test_a_client_may_count_from_its_first_number_again_after_a_recorded_restart
     ("data", "evidence", "result"),
     [
         pytest.param(ROUND, {"recorded_size": len(ROUND)}, "PASS: the last round is complete", id="as recorded"),
-        pytest.param(ROUND, {"recorded_size": len(ROUND) + 1}, "FAIL: 1 violation | the file has", id="shorter than recorded"),
+        pytest.param(
+            ROUND, {"recorded_size": len(ROUND) + 1}, "FAIL: 1 violation | the file is shorter", id="shorter than recorded"
+        ),
         pytest.param(b"", {}, "NOT CHECKED: needs at least one message", id="an empty file"),
         pytest.param(
             ROUND + BLOCK, {}, "may complete the file | the last round starts at line 4", id="nodes stopped within a round"
@@ -205,12 +207,12 @@ def test_the_zeros_of_a_power_cut_get_a_remedy_if_the_project_has_journals(tmp_p
     ("contents", "violation"),
     [
         pytest.param(["ab", "a", "", "ab"], "", id="some nodes are behind"),
-        pytest.param(["ab", "ax", "ab", "a"], "the copy of node 1 differs from the others at byte 1", id="one copy was edited"),
+        pytest.param(["ab", "ax", "ab", "a"], "the copy of node 1 differs from the others at line 1", id="one copy was edited"),
         pytest.param(
-            ["ab", "ax", "ab", "ax"], "the copies of node 0, node 1, node 2, node 3 differ at byte 1", id="two against two"
+            ["ab", "ax", "ab", "ax"], "the copies of node 0, node 1, node 2, node 3 differ at line 1", id="two against two"
         ),
         pytest.param(
-            ["ab", "ax", "ab", "ay"], "the copies of node 1, node 3 differ from the others at byte 1", id="two different edits"
+            ["ab", "ax", "ab", "ay"], "the copies of node 1, node 3 differ from the others at line 1", id="two different edits"
         ),
     ],
 )

@@ -24,14 +24,17 @@ def verify(directory, *runs, code=0):
 
 def test_the_rounds_of_the_backup_and_those_after_the_restore_are_checked(tmp_path):
     output = verify(tmp_path, make_logs(GIVEN_UP), make_logs(ROUNDS, IN_BACKUP + 1, term=2, leader=1))
-    assert "A majority voted for each round, and only the node with the permission wrote." in output
+    assert "only the node with the permission wrote" in output
+    assert "a majority voted for each round" in output
+    assert "only the text and the evidence that you have named were checked" in output
     assert "Left out: 5 rounds in the vote logs that no journal has" in output
 
 
 def test_a_term_may_have_another_leader_after_the_restore(tmp_path):
     given_up = make_logs(GIVEN_UP, IN_BACKUP + 1, term=2)
     output = verify(tmp_path, make_logs(ROUNDS[:IN_BACKUP]), given_up, make_logs(ROUNDS, IN_BACKUP + 1, term=2, leader=1))
-    assert "A majority voted for each round, and only the node with the permission wrote." in output
+    assert "only the node with the permission wrote" in output
+    assert "a majority voted for each round" in output
 
 
 def test_rounds_that_only_the_backup_has_are_not_checked(tmp_path):

@@ -24,6 +24,7 @@ from votesync_cli.cluster.project.node_kinds import EDITED, WITHOUT_PEERS
 from votesync_cli.sections.reader import CriticalSection, Marker, PrintedSections, explain_unusable_sections
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.run_facts import summarize_file
 
 
 def test_mixed_lines_show_an_overlap_that_the_printed_sections_do_not(tmp_path):
@@ -86,7 +87,8 @@ def test_further_sections_suggest_no_loss_if_something_else_explains_them(tmp_pa
     """The nodes have printed two sections, and the checked part of the file has one message."""
     sections = PrintedSections([CriticalSection(1, 2, 0), CriticalSection(3, 4, 1)])
     histories = read_histories([write_short_history(tmp_path, sent)]) if sent else None
-    assert check(write_output(tmp_path, data), Evidence(histories, sections=sections, **CUSTOM), size).problems == ()
+    checked = check(write_output(tmp_path, data), Evidence(histories, sections=sections, **CUSTOM), size)
+    assert summarize_file(checked).problems == []
 
 
 SECTION = CriticalSection(1, 2, 0)
@@ -140,6 +142,5 @@ def test_an_overlap_in_the_last_round_is_quoted_as_it_was_printed(tmp_path, data
 def test_further_sections_suggest_a_loss_if_the_histories_do_not_rule_it_out(tmp_path, sent, session):
     """The nodes have printed two sections, and the file has only message 1 of client a."""
     sections = PrintedSections([SECTION, CriticalSection(3, 4, 1)])
-    assert report(tmp_path, ROUND, [write_short_history(tmp_path, sent, session)], sections=sections, **CUSTOM).problems == (
-        "messages may be missing",
-    )
+    checked = report(tmp_path, ROUND, [write_short_history(tmp_path, sent, session)], sections=sections, **CUSTOM)
+    assert summarize_file(checked).problems == ["messages may be missing"]

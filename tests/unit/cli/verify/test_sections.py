@@ -47,15 +47,16 @@ def verify(directory, outputs, engine="local", code=0, first_time=NOW * 10**6, h
         (run / store.HISTORY / "client_0.jsonl").write_text("".join(json.dumps(event) + "\n" for event in history), "utf-8")
     at = datetime(2026, 11, 24, tzinfo=UTC)
     store.write_run(store.Run(run, "lab", engine, 2, 2, at, kept=at, ended=at))
-    rows = map(json.loads, votesync(directory, "verify", "--run", "run", "--json", code=code).stdout.splitlines())
-    text = " ".join(votesync(directory, "verify", "--run", "run", code=code).stdout.split())
+    words = "verify", "--run", "run", "--messages", "4"
+    rows = map(json.loads, votesync(directory, *words, "--json", code=code).stdout.splitlines())
+    text = " ".join(votesync(directory, *words, code=code).stdout.split())
     return next(row for row in rows if row.get("rule") == "one-writer"), text
 
 
 def test_sections_that_follow_each_other_pass(tmp_path):
     row, text = verify(tmp_path, map(print_sections, IN_TURN))
     assert (row["status"], row["coverage"]) == ("PASS", {"checked": 4, "total": 4, "unit": "message"})
-    assert "No two nodes were in the critical section at once (4 sections)." in text
+    assert "only one had the permission at a time" in text
     assert "journals" not in text
 
 
@@ -91,7 +92,7 @@ def test_overlaps_before_the_first_message_do_not_fail(tmp_path):
     ],
 )
 def test_without_a_unix_time_the_content_of_the_file_says_which_overlaps_count(tmp_path, sections, violations):
-    row, text = verify(tmp_path, map(print_sections, sections), code=min(violations, 1), first_time=368186)
+    row, text = verify(tmp_path, map(print_sections, sections), code=1 if violations else 3, first_time=368186)
     assert (row["status"], row.get("violations", 0)) == ("FAIL" if violations else "NOT CHECKED", violations)
     assert ("cannot be told whether that concerns this file: neither a client's history" in text) == (not violations)
 
@@ -101,7 +102,7 @@ def test_a_history_that_has_outlived_a_file_does_not_bring_back_its_overlaps(tmp
     invoke = {"event": "invoke", "session": "0", "seq": 1, "time": 368186, "text": "1", "node": 0, "mono": 10**6}
     sections = [(0, 2), (4, 5), (8, 9)], [(1, 3), (6, 7), (10, 11)]
     history = [begin, invoke, invoke | {"mono": 6 * 10**6}]
-    row, _ = verify(tmp_path, map(print_sections, sections), first_time=368186, history=history)
+    row, _ = verify(tmp_path, map(print_sections, sections), code=3, first_time=368186, history=history)
     assert row["status"] == "NOT CHECKED"
 
 
@@ -129,13 +130,12 @@ def test_a_node_that_was_stopped_in_its_section_holds_nothing_afterwards(tmp_pat
 def test_fewer_sections_than_messages_do_not_pass(tmp_path):
     row, text = verify(tmp_path, [print_sections(sections[1:]) for sections in IN_TURN])
     assert row["status"] == "NOT CHECKED"
-    assert "one-writer checked for only 2 of 4 messages" in text
+    assert "(2 sections). That covers only 2 of 4 messages." in text
 
 
 @pytest.mark.parametrize(
     ("outputs", "reason"),
     [
-        (["hello\n", ""], "needs ENTER and LEAVE lines"),
         (["ENTER\nLEAVE\n"] * 2, "ENTER and LEAVE have no Unix time"),
         ([print_sections(IN_TURN[0] + IN_TURN[1]), ""], "only one node at all printed ENTER"),
         ([print_sections([(0, 0), (2, 2)]), print_sections([(1, 1), (3, 3)])], "ENTER and LEAVE have the same time"),
@@ -145,6 +145,13 @@ def test_sections_that_cannot_overlap_prove_nothing(tmp_path, outputs, reason):
     row, text = verify(tmp_path, outputs)
     assert (row["status"], row["coverage"]["checked"]) == ("NOT CHECKED", 0)
     assert f"Mutual exclusion was not checked: {reason}" in text
+
+
+def test_nodes_that_print_no_sections_get_only_the_answer(tmp_path):
+    row, text = verify(tmp_path, ["hello\n", ""])
+    assert (row["status"], row["coverage"]["checked"]) == ("NOT CHECKED", 0)
+    assert "One writer at a time? not tested" in text
+    assert "was not checked" not in text
 
 
 def test_the_clocks_of_several_machines_are_not_compared(tmp_path):

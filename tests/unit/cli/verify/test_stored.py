@@ -10,7 +10,7 @@ from tests.support.files import find_files
 from tests.support.rules import name_unchecked, passes_all_but, rules_needing
 from tests.support.verify_builders import closed_round, file_of, good_rounds, write_histories, write_output
 from votesync_cli.evidence.runs import store
-from votesync_cli.verify.promises import HISTORIES, JOURNALS, VOTES
+from votesync_cli.verify.promises import HISTORIES, JOURNALS, RULES, VOTES
 
 ROUNDS = good_rounds(10)
 FILE = file_of(ROUNDS)
@@ -40,7 +40,7 @@ def test_garbage_after_the_recorded_bytes_fails(run):
 def test_a_round_after_the_recorded_bytes_is_reported_as_not_checked(run):
     forged = closed_round((0, "0", 1, "forged"))
     write_output(run, FILE + forged)
-    assert f"the evidence does not cover the lines after them." in verify(run, code=0)
+    assert "the evidence does not cover the lines after them." in verify(run, code=0)
     assert json.loads(verify(run, "--json", code=0).splitlines()[-1])["unchecked_bytes"] == len(forged)
 
 
@@ -58,13 +58,13 @@ def test_a_file_that_was_deleted_from_a_run_fails(run):
 
 def test_a_deleted_file_of_a_project_fails_only_if_messages_were_acknowledged(tmp_path):
     votesync(tmp_path, "generate", "--nodes", "3")
-    assert "There is no" in votesync(tmp_path, "--engine", "local", "verify", code=3).stderr
+    assert "There is no" in votesync(tmp_path, "--engine", "local", "verify", code=3).stdout
     (tmp_path / "shared_data" / "history").mkdir(parents=True, exist_ok=True)
     write_histories(tmp_path / "shared_data" / "history", ROUNDS)
     out = votesync(tmp_path, "--engine", "local", "verify", code=1).stdout
     assert "output.txt does not exist." in out
     assert "violates no-loss" in out
-    assert "The file violates no-loss" in votesync(tmp_path, "--engine", "local", "report").stdout
+    assert RULES["no-loss"].failure in votesync(tmp_path, "--engine", "local", "report").stdout
 
 
 def test_the_report_and_the_json_say_what_verify_says(run):
@@ -75,7 +75,7 @@ def test_the_report_and_the_json_say_what_verify_says(run):
         f"{name_unchecked(rules_needing(VOTES, JOURNALS))} (30 messages in 10 rounds)."
     )
     sentence = json.loads(verify(run, "--json", code=0).splitlines()[-1])["sentence"]
-    assert sentence.endswith("as the clients' histories show for 20 of 30 messages.")
+    assert sentence.endswith("each message is in the file once (30 in all), as their numbers show.")
     assert verify(run, code=0).endswith(f"output.txt {summary}\n{sentence}\n")
     report = " ".join(votesync(run.parent, "report", "--run", str(run)).stdout.split())
     assert sentence in report

@@ -62,7 +62,7 @@ def test_a_message_that_was_answered_and_is_not_there_is_shown_with_its_fault(tm
         "answered: 0.10 s  node 0 says that message 1 is in the file",
         "file: no block for message 1 of client c0",
         "expected: the message is in the file when it is acknowledged, and stays there",
-        "verify: The file violates no-loss (1 block in 1 round).",
+        "verify: The file violates no-loss (1 message in 1 round).",
     ]
 
 

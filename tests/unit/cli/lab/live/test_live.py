@@ -21,6 +21,8 @@ from votesync_cli.lab.live.feed import MAX_ROUNDS, MAX_WAIT, SETTLE_SECONDS, WRI
 from votesync_cli.lab.live.file_reader import SharedFileReader
 from votesync_cli.lab.live.guard import GUEST_PAUSE, MAX_GUEST_RATE, MAX_TEXT, Guard
 from votesync_cli.lab.live.log_filter import read_state_lines
+from votesync_cli.verify.answers import Code, Finding, Question
+from votesync_cli.verify.conclusion import decide
 from votesync_cli.views.timeline.diagram import ARROW_KINDS, draw_timeline
 from votesync_cli.views.timeline.page import ShownMessage, assemble_page, describe_verdict
 from votesync_cli.views.timeline.recorded_page import MAX_PAGE_ROUNDS, RecordedPage
@@ -111,22 +113,26 @@ def test_no_text_can_end_the_script_and_nothing_else_may_run():
     assert "default-src 'none'" in policy
 
 
+def conclude(reason):
+    return decide([Finding.of(Question.RUNS, reason, "the reason")], [Question.RUNS]).to_json()
+
+
 def test_a_verdict_is_quoted_as_verify_words_it():
-    passed = [{"rule": "no-loss", "status": "PASS", "detail": "3"}, {"verdict": "PASS", "blocks": 1204, "rounds": 2}]
-    text = "The file passes 1 rule (1,204 messages in 2 rounds)."
-    assert describe_verdict(passed) == {"verdict": "PASS", "text": text, "rules": [("PASS", "no-loss", "3")], "quotes": []}
-    broken = {"rule": "order", "status": "FAIL", "detail": "", "counterexample": {"what": "its time is less"}}
-    assert describe_verdict([broken, {"verdict": "FAIL"}])["text"].startswith("The file violates order")
-    graded = broken | {"rule": "answered"}
-    assert describe_verdict([graded, {"verdict": "FAIL"}])["text"].startswith("The nodes break 1 promise: answered")
-    assert describe_verdict([{"verdict": "INCONCLUSIVE", "size": 0}])["verdict"] == "INCONCLUSIVE"
+    for reason, verdict in (Code.PASSED, "PASS"), (Code.CRASH, "FAIL"), (Code.STOPPED, "INCONCLUSIVE"):
+        shown = describe_verdict([{"rule": "no-loss", "status": "PASS", "detail": "3"}, conclude(reason)])
+        assert shown == {
+            "verdict": verdict,
+            "text": f"{verdict}: the reason.",
+            "rules": [("PASS", "no-loss", "3")],
+            "quotes": [],
+        }
     assert describe_verdict([]) is None
 
 
 def test_a_quoted_event_is_not_shown_as_json():
     line = {"line": 7, "source": "2.jsonl", "text": '{"event":"ok","session":"2","seq":3,"mono":1}'}
     broken = {"rule": "no-loss", "status": "FAIL", "detail": "", "counterexample": {"what": "lost", "places": [line]}}
-    assert describe_verdict([broken, {"verdict": "FAIL"}])["quotes"] == [("2.jsonl 7", "ok: session 2, seq 3")]
+    assert describe_verdict([broken, conclude(Code.BROKEN_RULE)])["quotes"] == [("2.jsonl 7", "ok: session 2, seq 3")]
 
 
 # --- a running cluster ---
