@@ -19,7 +19,7 @@ from votesync_cli.cluster.engines.idle_clients import advise_on_sending
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.runs import recorder, store
-from votesync_cli.evidence.runs.file_copies import delay_writers, keep_file, keep_for_good, release_large_copy
+from votesync_cli.evidence.runs.file_copies import delay_writers, keep_file, keep_for_good
 from votesync_cli.evidence.runs.starts import HASHED_BYTES, Start
 from votesync_cli.progress import print_note, print_warning
 
@@ -61,7 +61,6 @@ class FileWatch:
                 recorder.record_starts(self._project, self._starts, has_emptied_file=bool(self._old_files))
             if self._old_files:
                 self._report_new_file(is_done=is_done)
-            release_large_copy(self._project)
 
     def prepare_start(self, names: Collection[str], *, created: Collection[str] = (), replaced: Collection[str] = ()) -> None:
         """Call this right before these services start. Of them, the `created` are new, and the `replaced` are recreated."""

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-import shutil
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
@@ -41,7 +40,6 @@ from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.gather import CopyBudget
 from votesync_cli.progress import print_note, print_warning
 
-_MAX_SPARE_SHARE = 0.01  # of the free disk space, after the command that has made the copy
 _CLOSE_WAIT_S = 0.5  # for the nodes to close the file; some never do
 _CONTENT_WAIT_S = 3.0  # the same while the file is empty, as it is within a rewrite
 _LAST_START = "votesync last started a service"
@@ -97,18 +95,6 @@ def _copy_file(project: ComposeProject, copy: Path, *, reserve: int = 0) -> None
 def _remove_copy(copy: Path) -> None:
     for path in list_with_companions(copy):
         path.unlink(missing_ok=True)
-
-
-def release_large_copy(project: ComposeProject) -> None:
-    """Release the spare copy at the end of a command if the disk is so full that the cluster may need its room.
-
-    If the file still has all of the copy, the copy is deleted, so a program that empties the file later loses that content.
-    """
-    size = measure_files(project.paths.locate_spare_copy(project.name))
-    with suppress_and_log(OSError):  # the file system does not tell its size
-        if size and (disk := shutil.disk_usage(project.state_dir)).total and size > disk.free * _MAX_SPARE_SHARE:
-            print_note(f"The disk has little room, so the spare copy of {project.output.name} is not kept after this command.")
-            release_spare_copy(project)
 
 
 def release_spare_copy(project: ComposeProject) -> None:

@@ -140,14 +140,13 @@ def set_free_space(monkeypatch, free):
             id="the copy would take a third of the free space",
         ),
         pytest.param({"free": 1000, "older_copy": 250}, "may take only 0 more", 0, id="an older copy takes a quarter already"),
-        pytest.param({"free": 50, "older_copy": 0}, "is not kept after this command", 0, id="the copy takes 2 percent"),
-        pytest.param({"free": 1000, "older_copy": 0}, "Restarted", 1, id="the copy takes 0.1 percent"),
+        pytest.param({"free": 50, "older_copy": 0}, "Restarted", 1, id="the copy takes 2 percent"),
     ],
 )
 def test_the_copy_leaves_room_on_the_disk(sequence, monkeypatch, sizes, note, spare_copies):
     """`restart` makes a spare copy of the file, which the node may empty, if all copies fit into a quarter of the free space.
 
-    That copy stays after the command only if it takes at most 1 percent. No older copy is deleted to make room.
+    No older copy is deleted to make room.
     The `sizes` are multiples of the file's size.
     """
     sequence.play("up")

@@ -205,23 +205,19 @@ def test_beside_nodes_of_the_user_s_any_service_may_empty_the_file(tmp_path):
     assert run.starts[0].old_file == "kept/spare-lab.txt"
 
 
-@pytest.mark.parametrize(
-    ("steps", "said"),
-    [
-        pytest.param([SetFile("a"), Start([NODE_0])], "has little room", id="the copy is removed after the start"),
-        pytest.param(
-            [SetFile("a"), Start([NODE_0]), SetFile("a" * 99), Start([NODE_1]), SetFile("")],
-            "No copy of the old file could be kept",
-            id="a file that was too large to copy is emptied",
-        ),
-    ],
-)
-def test_on_a_full_disk_the_user_learns_that_no_copy_is_left(tmp_path, monkeypatch, progress, steps, said):
-    """Of the 40 free bytes, a copy may take a quarter during the command, and 1 % after it."""
+def test_a_copy_that_fits_on_a_full_disk_stays_for_a_program_that_empties_the_file_later(tmp_path, monkeypatch):
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=100, free=40))
     project = sketch_project(tmp_path, 2, EDITED)
-    watch_starts(project, *steps)
-    assert said in progress[-1]
+    watch_starts(project, SetFile("a"), Start([NODE_0]))
+    assert project.paths.locate_spare_copy(project.name).read_bytes() == project.output.read_bytes()
+
+
+def test_on_a_full_disk_the_user_learns_that_no_copy_is_left(tmp_path, monkeypatch, progress):
+    """Of the 40 free bytes, a copy may take a quarter."""
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=100, free=40))
+    project = sketch_project(tmp_path, 2, EDITED)
+    watch_starts(project, SetFile("a"), Start([NODE_0]), SetFile("a" * 99), Start([NODE_1]), SetFile(""))
+    assert "No copy of the old file could be kept" in progress[-1]
     assert list_files(project.paths.kept) == set()
 
 

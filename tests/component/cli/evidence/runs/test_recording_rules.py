@@ -538,21 +538,6 @@ def test_all_copies_together_stay_within_the_limit_of_a_run(lab, monkeypatch):
         file_copies.keep_file(lab)
 
 
-@pytest.mark.parametrize(
-    ("total", "free", "stays"),
-    [
-        pytest.param(1000, 300, True, id="exactly a hundredth"),
-        pytest.param(1000, 299, False, id="more than a hundredth"),
-        pytest.param(0, 0, True, id="a file system that does not tell its size"),
-    ],
-)
-def test_a_spare_copy_is_removed_if_it_takes_more_than_a_hundredth_of_the_free_space(lab, monkeypatch, total, free, stays):
-    spare = file_copies.keep_file(lab)
-    set_disk(monkeypatch, total, free)
-    file_copies.release_large_copy(lab)
-    assert spare.exists() is stays
-
-
 def test_neither_a_copy_in_progress_nor_one_of_an_unknown_file_is_removed(lab, tmp_path):
     make_files(tmp_path, SPARE)
     with (lab.paths.kept / ".other.new").open("wb") as draft:
