@@ -26,7 +26,7 @@ def describe_bad_line(text: str) -> LineProblem:
         hint = "A file gets them if it is emptied (copytruncate) while a program writes to it without appending (>>)."
         return LineProblem("begins with zero bytes (U+0000)", hint=hint)
     if "\x00" in text.lstrip("\x00"):
-        hint = "For UTF-16, add --encoding utf-16-le (Windows) or utf-16-be."
+        hint = "For UTF-16, add --encoding utf-16-le (Windows) or utf-16-be. For UTF-32, add --encoding utf-32."
         return LineProblem("has zero bytes (U+0000), as UTF-16 and binary files do", hint=hint)
     if "\x00" in text:
         return LineProblem("begins with zero bytes (U+0000)")

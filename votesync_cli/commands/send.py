@@ -67,7 +67,9 @@ AccessOption = Annotated[
 ]
 EncodingOption = Annotated[
     str | None,
-    typer.Option("--encoding", metavar="NAME", help="Encoding of standard input; default: UTF-8, or what its BOM says."),
+    typer.Option(
+        "--encoding", metavar="NAME", help="Encoding of standard input; default: UTF-8, or UTF-16 if it has that BOM."
+    ),
 ]
 FailoverOption = Annotated[bool, typer.Option("--failover/--no-failover", help="Try other nodes if one does not answer.")]
 TimeoutOption = Annotated[float, timeout_option("How long to wait for an acknowledgement.")]

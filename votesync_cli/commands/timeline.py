@@ -11,6 +11,7 @@ import typer
 from node_runtime.file_system import read_small_file
 from votesync_cli.advice import format_command_line
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
+from votesync_cli.decoding import convert_to_utf8
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.evidence import EvidenceOverrides
@@ -179,8 +180,9 @@ def _describe_coverage(index: VoteLogIndex, recording: Recording) -> str:
 
 def _read_verdict_file(path: Path) -> list[dict[str, Any]]:
     """Read the rows that `verify --json` printed. Raises: UsageError, OSError."""
+    chunks, _ = convert_to_utf8([read_small_file(path, max_mebibytes=64)])  # PowerShell redirects output as UTF-16
     try:
-        return read_verdict(read_small_file(path, max_mebibytes=64).decode().splitlines())
+        return read_verdict(b"".join(chunks).decode().splitlines())
     except (ValueError, RecursionError):
         raise UsageError(
             f"{path} is not a verdict.", f"To create one: {format_command_line('verify --json > verdict.jsonl')}"

@@ -6,10 +6,10 @@ does not grow with the file or its lines.
 
 from __future__ import annotations
 
-import codecs
 import contextlib
 import gzip
 import io
+import itertools
 import re
 import tempfile
 import zlib
@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from node_runtime.protocol.blocks import SEPARATOR
+from votesync_cli.decoding import convert_to_utf8, name_encoding
 from votesync_cli.errors import UsageError
 
 CR_LINE_ENDS = "CR as its line ends"
@@ -35,16 +36,7 @@ _BLANK_LINE = re.compile(rb"(?m)^[ \t]++$")
 _GZIP = b"\x1f\x8b"
 _OTHER_ARCHIVE = re.compile(rb"PK\x03\x04|BZh[1-9]1AY|\xfd7zXZ|\x28\xb5\x2f\xfd|(?s:.{257})ustar(?:\0|  \0)")
 _GZIP_ERRORS = (gzip.BadGzipFile, EOFError, zlib.error)
-# By the first bytes of a file: what is different about it, and its codec. The mark of UTF-32 begins with that of UTF-16.
-_ENCODINGS = {
-    codecs.BOM_UTF8: (BYTE_ORDER_MARK, "utf-8-sig"),
-    codecs.BOM_UTF32_LE: ("UTF-32", "utf-32"),
-    codecs.BOM_UTF32_BE: ("UTF-32", "utf-32"),
-    codecs.BOM_UTF16_LE: ("UTF-16", "utf-16"),
-    codecs.BOM_UTF16_BE: ("UTF-16", "utf-16"),
-    "Container".encode("utf-16-le"): ("UTF-16", "utf-16-le"),
-    "Container".encode("utf-16-be"): ("UTF-16", "utf-16-be"),
-}
+_ENCODING_NAMES = {"utf-8": BYTE_ORDER_MARK, "utf-16le": "UTF-16", "utf-16be": "UTF-16"}
 
 
 @contextlib.contextmanager
@@ -71,7 +63,7 @@ def _needs_normalizing(file: Path) -> bool:
         start = stream.read(_CHUNK)
         stream.seek(max(0, file.stat().st_size - len(SEPARATOR)))
         end = stream.read()
-    if start.startswith((_GZIP, *_ENCODINGS)) or _OTHER_ARCHIVE.match(start) or b"\r" in start:
+    if start.startswith(_GZIP) or name_encoding(start[:_START_BYTES]) or _OTHER_ARCHIVE.match(start) or b"\r" in start:
         return True
     has_changed_end = end != SEPARATOR and (
         end.endswith((b"\n\n", _SEPARATOR_LINE)) or end.rstrip(b"\n").endswith((b" ", b"\t"))
@@ -152,7 +144,7 @@ def find_saved_form(file: BinaryIO) -> str:
     start = file.read(_START_BYTES)
     if start.startswith(_GZIP):
         return _GZIP_COMPRESSION
-    encoding = next((name for mark, (name, _) in _ENCODINGS.items() if start.startswith(mark)), "")
+    encoding = _ENCODING_NAMES.get(name_encoding(start), "")
     has_cr_line_ends = b"\rMensagem:" in start
     return CR_LINE_ENDS if has_cr_line_ends else encoding
 
@@ -181,18 +173,12 @@ def _read_as_utf8(source: BinaryIO, differences: dict[str, None]) -> Iterator[by
     if isinstance(source, io.BufferedReader) and source.peek(len(_GZIP)).startswith(_GZIP):
         differences[_GZIP_COMPRESSION] = None
         stream = gzip.GzipFile(fileobj=source)
-    chunk = stream.read(_CHUNK)
-    decoder = None
-    for start, (name, codec) in _ENCODINGS.items():
-        if chunk.startswith(start):
-            differences[name] = None
-            decoder = codecs.getincrementaldecoder(codec)("surrogateescape" if codec == "utf-8-sig" else "replace")
-            break
-    has_cr_line_ends = chunk.count(b"\r") > 2 * chunk.count(b"\n")
+    chunks, encoding = convert_to_utf8(iter(lambda: stream.read(_CHUNK), b""))
+    if encoding:
+        differences[_ENCODING_NAMES[encoding]] = None
+    first = next(chunks, b"")
+    has_cr_line_ends = first.count(b"\r") > 2 * first.count(b"\n")
     if has_cr_line_ends:
         differences[CR_LINE_ENDS] = None
-    while chunk:
-        following = stream.read(_CHUNK)
-        text = chunk if decoder is None else decoder.decode(chunk, not following).encode(errors="surrogateescape")
-        yield text.replace(b"\r", b"\n") if has_cr_line_ends else text
-        chunk = following
+    for chunk in filter(None, itertools.chain([first], chunks)):
+        yield chunk.replace(b"\r", b"\n") if has_cr_line_ends else chunk

@@ -12,6 +12,7 @@ from collections.abc import Iterator, Sequence
 from node_runtime import platform
 from node_runtime.load.lines import LineSplitter
 from votesync_cli import system
+from votesync_cli.decoding import KEEP_INVALID, name_encoding
 from votesync_cli.errors import UsageError
 from votesync_cli.operations.sending.stop_signals import StopRequest
 from votesync_cli.progress import print_progress
@@ -23,26 +24,9 @@ _MAX_BATCH_BYTES = 4 << 20
 _READ_BYTES = 1 << 16
 _SIGNAL_POLL_SECONDS = 0.1
 _LINE_END_SECONDS = 0.5  # how long, after a signal, the end of a line that has begun may take
-# UTF-32 comes first, because its mark begins like that of UTF-16.
-_BOMS = {
-    codecs.BOM_UTF32_LE: "utf-32",
-    codecs.BOM_UTF32_BE: "utf-32",
-    codecs.BOM_UTF16_LE: "utf-16",
-    codecs.BOM_UTF16_BE: "utf-16",
-    codecs.BOM_UTF8: "utf-8",
-}
-# Undecodable bytes become a lone surrogate, which is not valid UTF-8 either. So the sender refuses their line, and no other.
-_MARK_INVALID = "votesync.mark_invalid"
+_MARK_BYTES = 3  # of the longest byte order mark
 # The lone surrogates that do not stand for an undecodable byte. A program can pass them, and so can a command line on Windows.
 _OTHER_SURROGATE = re.compile("[\ud800-\udc7f\udd00-\udfff]")
-
-
-def _mark_invalid(error: UnicodeError) -> tuple[str, int]:
-    assert isinstance(error, UnicodeDecodeError)
-    return "\udcff", error.end
-
-
-codecs.register_error(_MARK_INVALID, _mark_invalid)
 
 
 class ArgumentLines:
@@ -178,7 +162,7 @@ class Transcoder:
         """Convert the next piece. Raises: UsageError if the encoding needs a byte order mark that the input lacks."""
         if self._start is not None:
             data = self._start = self._start + data
-            if not final and any(mark.startswith(data) and mark != data for mark in _BOMS):
+            if not final and len(data) < _MARK_BYTES and not data.endswith(b"\n"):
                 return b""
             self._choose_decoder(data)
         if self._decoder is not None:
@@ -194,8 +178,8 @@ class Transcoder:
     def _choose_decoder(self, start: bytes) -> None:
         self._start = None
         if not self._is_declared:
-            self.encoding = next((name for mark, name in _BOMS.items() if start.startswith(mark)), "utf-8")
+            self.encoding = name_encoding(start) or "utf-8"
         if codecs.lookup(self.encoding).name == "utf-8":
             self.encoding = "utf-8"
         else:
-            self._decoder = codecs.getincrementaldecoder(self.encoding)(_MARK_INVALID)
+            self._decoder = codecs.getincrementaldecoder(self.encoding)(KEEP_INVALID)

@@ -193,9 +193,10 @@ def test_no_color_and_plain_print_plain_text(run):
     assert votesync("timeline", "--run", run, "--plain").stdout.isascii()
 
 
-def test_an_invalid_verdict_is_rejected(run, tmp_path):
+@pytest.mark.parametrize("text", ["{}\n", "[" * 100_000], ids=["other JSON", "deep nesting"])
+def test_an_invalid_verdict_is_rejected(run, tmp_path, text):
     verdict = tmp_path / "verdict.jsonl"
-    verdict.write_text("{}\n", "utf-8")
+    verdict.write_text(text, "utf-8")
     done = votesync("timeline", "--run", run, "--verdict", verdict, code=2)
     assert "votesync verify --json" in done.stderr
 
@@ -234,7 +235,7 @@ def _read_until(descriptor: int, wanted: bytes) -> bytes:
 
 def test_a_page_that_is_written_window_by_window_has_the_data_of_the_whole_run(tmp_path, monkeypatch):
     run = disordered_sample_run().write_run(tmp_path / "run")
-    (tmp_path / "verdict.jsonl").write_text("".join(json.dumps(row) + "\n" for row in verdict_rows(8)))
+    (tmp_path / "verdict.jsonl").write_text("".join(json.dumps(row) + "\n" for row in verdict_rows(8)), "utf-16")
 
     def write_page():
         cli.votesync(tmp_path, "timeline", "--run", str(run), "--verdict", "verdict.jsonl", "--html", "run.html")

@@ -62,7 +62,7 @@ def test_after_a_signal_only_the_line_that_has_begun_is_read_to_its_end(later, l
     ("encoding", "start"),
     [
         ("utf-8", b"\xef\xbb\xbf"),
-        ("utf-32-le", b"\xff\xfe\0\0"),
+        ("utf-32", b""),
         ("utf-16-le", b"\xff\xfe"),
         ("utf-16-be", b"\xfe\xff"),
         ("cp1252", b""),

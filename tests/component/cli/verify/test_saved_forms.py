@@ -14,8 +14,7 @@ FORMS = [
     pytest.param(lambda text: text.replace("\n", "\r\n", 9).encode(), "CR ?LF", id="CRLF, and later lines of the nodes"),
     pytest.param(lambda text: text.encode("utf-8-sig"), "a byte order mark", id="a BOM"),
     pytest.param(lambda text: text.replace("\n", "\r\n").encode("utf-16"), "UTF-16", id="UTF-16 with CRLF"),
-    pytest.param(lambda text: text.encode("utf-16-be"), "UTF-16", id="UTF-16 without a BOM"),
-    pytest.param(lambda text: text.encode("utf-32"), "UTF-32", id="UTF-32"),
+    pytest.param(lambda text: f"\ufeff{text}".encode("utf-16-be"), "UTF-16", id="UTF-16, big-endian"),
     pytest.param(lambda text: text.replace("\n", "\r").encode(), r"with CR\b", id="CR"),
     pytest.param(lambda text: gzip.compress(text.encode()), "gzip", id="gzip"),
 ]

@@ -160,6 +160,10 @@ def read_in_pieces(data, cuts, encoding):
     return LineBatch(lines + splitter.split(transcoder.to_utf8(b"", final=True)) + splitter.finish(), 0)
 
 
+def test_a_first_line_that_is_shorter_than_a_byte_order_mark_is_not_held_back():
+    assert Transcoder(None).to_utf8(b"1\n") == b"1\n"
+
+
 GOOD = st.text("aü€ \t", max_size=4) | st.just("x" * 16_384)
 BAD = st.sampled_from(["\0" * 70_000 + "text", "ü" * 70_000, "x" * 16_385, "a" + "\r" * 70_000 + "b", "\x1b[0m", None])
 UNDECODABLE = {"utf-8": b"\xe9", "cp1252": b"\x81", "utf-16-le": b"\x00\xdc", "utf-32-be": b"\xff\xff\xff\xff"}
@@ -171,8 +175,7 @@ UNDECODABLE = {"utf-8": b"\xe9", "cp1252": b"\x81", "utf-16-le": b"\x00\xdc", "u
     st.lists(st.integers(0, 5) | st.integers(0, 1_000_000), max_size=12),
 )
 def test_a_bad_line_costs_only_that_line_wherever_the_reads_end(lines, encoding, cuts):
-    lines = [(True, "first"), *lines]  # a zero after the mark of UTF-16 would make it that of UTF-32
-    has_mark = encoding != "cp1252"
+    has_mark = encoding in {"utf-8", "utf-16-le"}
     data = "\ufeff".encode(encoding) if has_mark else b""
     for _, text in lines:
         data += (UNDECODABLE[encoding] if text is None else text.encode(encoding)) + "\n".encode(encoding)

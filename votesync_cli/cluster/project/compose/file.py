@@ -14,6 +14,8 @@ from functools import cache
 from pathlib import Path
 from typing import Literal, get_args
 
+import webencodings
+
 from node_runtime.protocol.layout import SHARED_DIR_NAME
 from node_runtime.state_paths import StatePaths
 from votesync_cli.advice import format_command
@@ -25,7 +27,7 @@ from votesync_cli.cluster.project.compose.notes import list_ignored_parts, list_
 from votesync_cli.cluster.project.compose.peer_names import map_given_names
 from votesync_cli.cluster.project.compose.regeneration import advise_on_invalid_line
 from votesync_cli.cluster.project.compose.roles import Roles, assign_roles
-from votesync_cli.cluster.project.compose.sources import UTF16_BOMS, ComposeSources, normalize_newlines, read_bytes
+from votesync_cli.cluster.project.compose.sources import ComposeSources, normalize_newlines, read_bytes
 from votesync_cli.cluster.project.compose.validation import (
     check_nodes,
     check_services,
@@ -242,9 +244,9 @@ def read_text(path: Path) -> str:
     Raises: UsageError, EnvironmentFault, ComposeFileError.
     """
     try:
-        data = read_bytes(path)
         # Windows PowerShell writes UTF-16 for `docker compose config > all.yml`.
-        return normalize_newlines(data.decode("utf-16" if data.startswith(UTF16_BOMS) else "utf-8-sig"))
+        text, _ = webencodings.decode(read_bytes(path), "utf-8", "strict")
+        return normalize_newlines(text)
     except FileNotFoundError:
         raise UsageError(
             f"There is no {path}.", f"Change to the directory of your cluster, or start one here with {format_command('up')}."

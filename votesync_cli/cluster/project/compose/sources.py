@@ -5,7 +5,6 @@ Of the parent directories, it considers only those where votesync was used, sinc
 
 from __future__ import annotations
 
-import codecs
 import os
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
@@ -27,7 +26,6 @@ OVERRIDES = (
     "docker-compose.override.yaml",
 )
 _DATA_DIRS = (SHARED_DIR_NAME, str(StatePaths.of(Path()).data))  # what is left of a project without its compose file
-UTF16_BOMS = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,10 +131,10 @@ def read_env_file(path: Path, environment: Mapping[str, str], earlier: Mapping[s
         data = read_bytes(path)
     except OSError as error:
         raise EnvironmentFault(f"{path} cannot be read: {error.strerror}.", "Fix its permissions, or remove it.") from None
-    if data.startswith(UTF16_BOMS) or b"\0" in data:
+    if b"\0" in data:
         problem = "the file is UTF-16 or binary, which docker compose cannot read either."
         raise ComposeFileError(path.name, 1, problem, "Save it as UTF-8.")
-    text = normalize_newlines(data.decode("utf-8", "surrogateescape"))
+    text = normalize_newlines(data.decode("utf-8-sig", "surrogateescape"))
     return parse_env_file(text, path.name, environment.get, earlier)
 
 

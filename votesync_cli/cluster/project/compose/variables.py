@@ -111,7 +111,6 @@ def parse_env_file(text: str, file: str, lookup: Lookup, earlier: Mapping[str, s
     def error_at(position: int, problem: str, hint: str = _INVALID_LINE_HINT) -> ComposeFileError:
         return ComposeFileError(file, text.count("\n", 0, position) + 1, f"{problem}.", hint)
 
-    text = text.removeprefix("\ufeff")
     offset = 0
     characters = 0
     while gap := _GAP.match(text, offset):
