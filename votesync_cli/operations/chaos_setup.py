@@ -133,6 +133,7 @@ def _start_first(
     begun: list[tuple[SlowRun, evaluation.ClientTraffic]] = []
     old = OldCluster()
     if not settings.fresh:
+        cleanup.enter_context(treat_termination_as_interrupt())  # until the project is stopped again
         cleanup.enter_context(_keep_file_before_test(project))
 
     @contextlib.contextmanager
@@ -149,14 +150,14 @@ def _start_first(
             with run.watch_start(creates_file=settings.fresh):
                 cleanup.callback(run.cancel)
                 yield
+            if not settings.fresh:  # no rollback follows from here on
+                stopping.enter_context(_remove_afterwards(options, project, run))
             on_failure.pop_all()
 
     stopping = cleanup.enter_context(contextlib.ExitStack())  # it ends after the test has let the nodes go
     command = f"chaos {settings.format_options()}{' --fresh' if settings.fresh else ''}"
     with treat_termination_as_interrupt(), advise_for(replace(get_project_flags(), in_place_of_up=command)):
         start_cluster(options, {}, fresh=settings.fresh, watcher=begin_run if is_slow_test else contextlib.nullcontext, old=old)
-    if not settings.fresh:
-        stopping.enter_context(_remove_afterwards(options, project, begun[0][0]))
     return begun[0] if begun else None
 
 
@@ -208,17 +209,15 @@ def _kill_between_turns(run: SlowRun) -> None:
 @contextlib.contextmanager
 def _remove_afterwards(options: GlobalOptions, project: ComposeProject, run: SlowRun) -> Iterator[None]:
     """Do what `down` does, however the block ends, but between two turns of the nodes."""
-    with treat_termination_as_interrupt():
-        try:
-            yield
-        except (Interrupted, KeyboardInterrupt):
-            hint = "The file has what the nodes wrote until then."
-            raise Interrupted("Interrupted: the project is stopped again.", hint) from None
-        finally:
-            print_progress("Stopping the project, which the test has started.")
-            remove_project(
-                options, project, record=True, guard=lambda engine, _: run.hold_next_turn(TurnHolder(engine, project))
-            )
+    try:
+        yield
+    except (Interrupted, KeyboardInterrupt):
+        raise Interrupted(
+            "Interrupted: the project is stopped again.", "The file has what the nodes wrote until then."
+        ) from None
+    finally:
+        print_progress("Stopping the project, which the test has started.")
+        remove_project(options, project, record=True, guard=lambda engine, _: run.hold_next_turn(TurnHolder(engine, project)))
 
 
 def _mention_old_content(run: SlowRun, old: OldCluster, settings: ChaosSettings) -> None:

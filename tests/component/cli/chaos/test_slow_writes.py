@@ -17,6 +17,7 @@ from votesync_cli.chaos import slow_plan, turn_gate
 from votesync_cli.chaos.lease import Lease
 from votesync_cli.cluster.engines.local.engine import LocalEngine
 from votesync_cli.errors import CommandFailed, EnvironmentFault
+from votesync_cli.operations.up import steps
 from votesync_cli.verify.answers import Question
 from votesync_cli.verify.conclusion import read_conclusion
 
@@ -285,6 +286,20 @@ def test_a_file_that_is_incomplete_only_within_each_turn_is_whole_afterwards_and
     done = votesync(tmp_path, *SLOW_TEST, "--for", "1s", "--drain", "0.1s", code=None)
     assert ledger.read_text("utf-8") == LEDGER
     assert "no longer has" not in done.stdout + done.stderr
+
+
+def test_ctrl_c_in_the_last_steps_of_the_start_stops_the_project_too(tmp_path, monkeypatch):
+    def interrupt(*_, **__):
+        raise KeyboardInterrupt
+
+    ledger = write_ledger_project(tmp_path, "same")
+    monkeypatch.setattr(steps, "_report_result", interrupt)
+    try:
+        assert "the project is stopped again" in votesync(tmp_path, *SLOW_TEST, code=130).stderr
+        assert "running" not in votesync(tmp_path, "ps", "--engine", "local", code=None).stdout
+        assert ledger.read_text("utf-8") == LEDGER
+    finally:
+        votesync(tmp_path, "down")
 
 
 @pytest.mark.long
