@@ -19,7 +19,7 @@ from votesync_cli.cluster.project.project_files import (
     separate_file,
 )
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.errors import VotesyncError
+from votesync_cli.errors import EnvironmentFault, VotesyncError
 from votesync_cli.majority import count_minority
 from votesync_cli.operations.recovery.remains import Remains, convert_recovery_errors, read_remains
 from votesync_cli.progress import print_progress, print_warning
@@ -38,14 +38,21 @@ class _FileWriter(LogSink):
 
 
 def save_unwritten_messages(engine: Engine, project: ComposeProject) -> None:
-    """Complete the file if it is behind the journals of stopped nodes. If that is impossible, warn of the loss."""
+    """Complete the file if it is behind the journals of stopped nodes. If these cannot be used, warn of the loss.
+
+    Raises: EnvironmentFault if they have such messages, and the disk does not take them. The journals have to stay then.
+    """
+    is_behind = False
     try:
         remains = read_remains(engine, project, (), quick=True)
         size = find_acknowledged_size(remains.survivors, remains.quorum.voters)
-        if size > max((file.size for file in remains.files), default=0):
+        if is_behind := size > max((file.size for file in remains.files), default=0):
             with convert_recovery_errors(project):
                 _complete_output(project, remains, size)
     except VotesyncError as error:
+        if is_behind and isinstance(error, EnvironmentFault):
+            problem = "The journals were kept, because they have messages that the file lacks, and those cannot be saved."
+            raise EnvironmentFault(f"{problem} {error.message}", error.hint) from None
         print_warning(f"The journals may have had messages that the file lacks. {error.message}")
 
 

@@ -1,5 +1,6 @@
 """`down -v` saves the acknowledged messages that the file lacks, before it deletes the journals."""
 
+import errno
 import io
 import os
 
@@ -11,6 +12,7 @@ from tests.support.sketches import (
     change_service,
 )
 from tests.support.stopped_cluster import OUTPUT
+from votesync_cli.errors import EnvironmentFault
 from votesync_cli.operations.remove import remove_cluster
 from votesync_cli.operations.unwritten import _FileWriter, save_unwritten_messages
 
@@ -41,6 +43,16 @@ def test_the_user_is_told_how_much_was_added(lab, progress):
     lab.output.write_bytes(OUTPUT[:-5])
     save_unwritten_messages(MemoryEngine(), lab)
     assert progress[0].startswith("Added 5 bytes to ")
+
+
+def test_messages_that_do_not_fit_on_the_disk_prevent_the_removal_of_the_journals(lab, monkeypatch):
+    def fail(*_):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    lab.output.write_bytes(OUTPUT[:-5])
+    monkeypatch.setattr(_FileWriter, "write_file", fail)
+    with pytest.raises(EnvironmentFault, match="The journals were kept"):
+        save_unwritten_messages(MemoryEngine(), lab)
 
 
 def test_nothing_is_said_about_a_complete_file(lab, progress):
