@@ -26,7 +26,8 @@ from votesync_cli.chaos.tracer import Tracer, name_traced_containers
 from votesync_cli.cluster.engines.any_engine import fetch_files
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.cluster.engines.polling import query_in_parallel
-from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory
+from votesync_cli.cluster.project.project_files import make_directory
+from votesync_cli.cluster.project.removal import create_empty_file
 from votesync_cli.cluster.project.services import Service
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, VotesyncError
@@ -123,9 +124,7 @@ class SlowRun(ChaosRun):
         make_directory(self.record)
         if creates_file:
             with suppress_and_log(OSError):  # it exists, or only a node can create it
-                self.project.output.touch(exist_ok=False)
-                self.project.output.chmod(0o666)  # the nodes may run as any user
-                chown_to_invoking_user(self.project.output)
+                create_empty_file(self.project.output)
         with treat_termination_as_interrupt(), contextlib.ExitStack() as on_failure:
             self._open_observer()
             self._worker = ThreadPoolExecutor(1).submit(self._run_test)

@@ -16,6 +16,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from node_runtime.file_system import file_size, find_relative_path, ignore_refusal, is_inside, is_same_path, remove_tree
+from node_runtime.permissions import limit_permissions
 from node_runtime.protocol.layout import ARRIVALS_FILE
 from node_runtime.state_paths import name_old_directory
 from votesync_cli import system
@@ -358,13 +359,19 @@ def _may_write(user: str, status: os.stat_result) -> bool:
     return bool(status.st_mode & (stat.S_IWGRP if gid == str(status.st_gid) else stat.S_IWOTH))
 
 
-def create_empty_file(path: Path, mode: int = 0) -> None:
-    """Create a file that those users can write who can write its directory. It has the permissions in `mode` too."""
+def create_empty_file(path: Path, model: Path | None = None) -> None:
+    """Create a file that those users can write who can write its directory, or the file `model`.
+
+    It is no more open than `model`, unless other users may need that, because they can write the directory.
+    """
     status = path.parent.stat()
+    mode = model.stat().st_mode if model and model.exists() else 0
     path.touch(exist_ok=False)
     chown_to_invoking_user(path, (status.st_uid, status.st_gid))
     with ignore_refusal():
-        path.chmod(status.st_mode & 0o666 | mode)
+        path.chmod((status.st_mode | mode) & 0o666)
+    if model and mode and (model.stat().st_uid == path.stat().st_uid or not status.st_mode & (stat.S_IWGRP | stat.S_IWOTH)):
+        limit_permissions(path, model)
 
 
 def _is_history_file(path: Path) -> bool:
@@ -395,7 +402,7 @@ def start_fresh(project: ComposeProject, moves: list[Move]) -> None:
             move_data(project, source, target)
             is_needed = project.declared_file or (not status.st_size and project.node_kind.is_hand_written)
             if source == project.output and is_needed and not source.exists():
-                create_empty_file(source, status.st_mode & 0o666 if project.declared_file else 0)
+                create_empty_file(source, target if project.declared_file else None)
             if source in common_dirs and not source.exists():  # the nodes may run as a user that only their image names
                 make_directory(source, (status.st_uid, status.st_gid))
                 with ignore_refusal():
@@ -465,7 +472,7 @@ def _move_back(project: ComposeProject, source: Path, target: Path) -> None:
     is_copy = source in _list_declared_files(project) and _is_own_file(target)
     if is_copy and not source.exists():  # a database deletes an empty companion
         with translate_os_errors(source):
-            create_empty_file(source, project.output.stat().st_mode & 0o666 if project.output.exists() else 0)
+            create_empty_file(source, project.output if project.output.exists() else target)
     if is_copy and _is_emptied_in_place(project, source):
         with translate_os_errors(source):
             refill_file(source, target)

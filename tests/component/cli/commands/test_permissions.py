@@ -12,6 +12,7 @@ from tests.e2e.workspace import Workspace
 from tests.support.permissions import NOBODY, list_open_files, mode_of, needs_modes, needs_root, usual_umask  # noqa: F401 - a fixture
 from tests.support.stopped_cluster import OUTPUT, has_run
 from votesync_cli.cluster.engines.context import read_project
+from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.new_mounts import give_access_to_new_mount
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.global_options import GlobalOptions
@@ -175,3 +176,28 @@ def test_without_access_lists_one_line_says_how_the_nodes_can_write(tmp_path, mo
     give_access_to_new_mount(declare_file(tmp_path, "data"), lambda _: 4321)
     assert f'give them `user: "{os.getuid()}:{os.getgid()}"` in compose.yml' in capsys.readouterr().err
     assert mode_of(tmp_path / "data") == 0o755
+
+
+# --- a fresh start ---
+
+
+def test_the_file_that_replaces_a_private_one_with_two_names_is_private(tmp_path):
+    project = declare_file(tmp_path, "data")
+    project.output.touch(0o600)
+    project.output.write_text("salary", "utf-8")
+    os.link(project.output, tmp_path / "second name")
+    removal.start_fresh(project, removal.plan_fresh_start(project))
+    assert (project.output.read_bytes(), mode_of(project.output)) == (b"", 0o600)
+
+
+def test_a_rollback_brings_back_the_log_of_a_private_database_as_a_private_file(tmp_path):
+    project = declare_file(tmp_path, "data")
+    log = tmp_path / "data/log-wal"
+    for file in project.output, log:
+        file.touch(0o600)
+        file.write_text("salary", "utf-8")
+    moves = removal.plan_fresh_start(project)
+    removal.start_fresh(project, moves)
+    log.unlink()  # as the database does with an empty one
+    assert removal.undo_fresh_start(project, moves)
+    assert (log.read_bytes(), mode_of(log)) == (b"salary", 0o600)
