@@ -19,7 +19,6 @@ from votesync_cli.durations import parse_duration
 from votesync_cli.errors import UsageError, nearest
 
 ROLES = ("leader", "follower", "writer", "minority", "majority", "all")
-SUGGESTED_ROLES = ROLES
 
 _RATE = re.compile(r"(\d+(?:\.\d+)?)([kmg])(?:bit|bps)?(?:/s)?\Z", re.IGNORECASE)
 _MEGABITS = {"k": 0.001, "m": 1.0, "g": 1000.0}

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from votesync_cli.advice import advise_fresh_start, format_command
-from votesync_cli.chaos.fault_parser import ROLES, SUGGESTED_ROLES
+from votesync_cli.chaos.fault_parser import ROLES
 from votesync_cli.chaos.inject import resolve_role
 from votesync_cli.cluster.deploy.exits import explain_exit, find_failed_starts
 from votesync_cli.cluster.deploy.membership import transfer_leadership
@@ -201,6 +201,6 @@ def _select_services(engine: Engine, project: ComposeProject, text: str) -> list
     if text in ROLES:
         return [project.find_service(str(node)) for node in resolve_role(engine, project, text)]
     is_name = text in project.all_service_names.union(*project.given_names.values()) or parse_display_name(text) is not None
-    if not is_name and (suggestion := nearest(text, (*SUGGESTED_ROLES, _CLIENTS))):
+    if not is_name and (suggestion := nearest(text, (*ROLES, _CLIENTS))):
         raise UsageError(f"There is no service {text!r} in {project.file.name}.", f"Did you mean {suggestion}?")
     return [project.find_service(text)]

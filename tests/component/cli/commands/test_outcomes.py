@@ -140,9 +140,9 @@ def test_separators_that_begin_the_rounds_are_named_as_the_cause_of_an_open_roun
     assert "Write each one after its round" in show(lab, code=1)
 
 
-def test_the_broken_rules_are_a_list_in_the_json(lab):
+def test_the_broken_rules_are_named_in_the_json(lab):
     set_up_run(lab, UNSORTED, {})
-    assert read_totals(lab, 1)["facts"]["file"]["broken_rules"] == ["a round is not sorted by timestamp"]
+    assert read_totals(lab, 1)["facts"]["file"]["broken_rules"] == {"order": "a round is not sorted by timestamp"}
 
 
 def test_mixed_lines_are_not_taken_for_a_gap_in_a_clients_numbers(lab):
