@@ -56,7 +56,10 @@ def recall_declared_file(sources: ComposeSources, project_name: str) -> ComposeS
     """Return the sources with the file that was declared for the open run, or None if there is none or the variable is set."""
     if OUTPUT_VARIABLE in sources.environment:
         return None
-    for record in sorted(StatePaths.of(sources.directory).runs.glob("*/run.json"), reverse=True):
+    runs = StatePaths.of(sources.directory).runs
+    if not os.path.isdir(runs):  # also if `.votesync` is another user's, which `doctor` explains
+        return None
+    for record in sorted(runs.glob("*/run.json"), reverse=True):
         with suppress_and_log(OSError):
             run = parse_json_object(record.read_bytes())
             if run.get("project") == project_name and not run.get("ended") and run.get("declared_file"):
