@@ -113,7 +113,7 @@ class StopSignals:
     def release(self) -> None:
         """Restore the default actions. If a signal has come, end the process instead."""
         self._is_deferring = False
-        if _C is not None:
+        if _C is not None and not self._has_received(_C):
             for number in _SIGNALS:
                 _C.replace_action(number, _C.sigignore, _DEFAULT)
         self._end_if_received()

@@ -8,6 +8,7 @@ import os
 import select
 import socket
 import ssl
+import sys
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -59,9 +60,10 @@ def wait(readers: Sequence[int], writers: Sequence[int], seconds: float) -> bool
 
 def try_pause() -> bool:
     """Let other threads run for a moment. Return False in gevent's hub, where signal handlers run, and which must not wait."""
+    refusal = getattr(sys.modules.get("gevent.exceptions"), "BlockingSwitchOutError", ())
     try:
         wait((), (), 0.001)
-    except AssertionError:  # gevent's `BlockingSwitchOutError`
+    except refusal:
         return False
     return True
 
