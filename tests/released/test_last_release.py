@@ -18,7 +18,10 @@ from tests.released.versions import COMMITS, LAST_RELEASE, ROOT
 from votesync_cli import Cluster
 
 # The intended differences: how the step in the changelog begins, and patterns for what the tests below find.
-DIFFERENCES = {}
+DIFFERENCES = {
+    "If you use `Client` of `node_runtime`": ["node_runtime.client.client:Client.*"],
+    "If you construct a `Report`": ["votesync_cli.verify.verdict:Report: *"],
+}
 VARYING = {".counters", ".votes.states", ".order.clients"}  # their keys are what has happened so far, or names of sessions
 VARYING |= {f"{row}.{field}" for row in ("", ".verdict[]") for field in ("messages_by_client", "facts.file.by_client")}
 
