@@ -19,6 +19,7 @@ from votesync_cli.cluster.project.project_files import (
     separate_file,
 )
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import EnvironmentFault, VotesyncError
 from votesync_cli.majority import count_minority
 from votesync_cli.operations.recovery.remains import Remains, convert_recovery_errors, read_remains
@@ -53,6 +54,7 @@ def save_unwritten_messages(engine: Engine, project: ComposeProject) -> None:
         if is_behind and isinstance(error, EnvironmentFault):
             problem = "The journals were kept, because they have messages that the file lacks, and those cannot be saved."
             raise EnvironmentFault(f"{problem} {error.message}", error.hint) from None
+        log_suppressed_error()
         print_warning(f"The journals may have had messages that the file lacks. {error.message}")
 
 
