@@ -49,6 +49,19 @@ def test_a_copy_with_the_same_identity_does_not_take_the_added_node_of_the_origi
     assert [copy.status(node)["peers"]["2"]["connected"] for node in (0, 1)] == [False, False]
 
 
+def test_the_only_first_member_is_not_started_without_its_journal(make_cluster):
+    cluster = make_cluster("founder", 3)
+    cluster.cli("up", "--engine", "local", "--nodes", "1", "--clients", "0")
+    cluster.cli("up", "--nodes", "3")
+    cluster.cli("stop", "0")
+    shutil.rmtree(cluster.directory / ".votesync/data/cluster_sync_1")
+    next(cluster.directory.glob("shared_data/.votesync/*/node_0")).unlink()
+    assert "replace 0" in cluster.cli("start", "0", code=1).stderr
+    cluster.cli("replace", "0")
+    cluster.cli("send", "--node", "0", "--no-failover", "one log")
+    assert cluster.status(0)["nodes"] == 3
+
+
 def test_a_replaced_node_gets_the_identity_of_the_others_although_its_record_is_lost(make_cluster):
     cluster = make_cluster("identity", 3)
     cluster.up("--clients", "0")

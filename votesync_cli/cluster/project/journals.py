@@ -46,7 +46,20 @@ def find_lost_journals(project: ComposeProject) -> tuple[int, ...]:
     if not project.node_kind.is_built_in and file_size(project.output) and not _has_custom_cluster(project):
         return tuple(node.id for node in project.nodes)
     marked = _marked_nodes(project)
-    return tuple(node.id for node in project.nodes if is_fresh(node) and f"node_{node.id}" in marked)
+    is_marked = {node.id: f"node_{node.id}" in marked or may_begin_second_log(project, node) for node in project.nodes}
+    return tuple(node.id for node in project.nodes if is_fresh(node) and is_marked[node.id])
+
+
+def may_begin_second_log(project: ComposeProject, node: Service) -> bool:
+    """Return whether the only first member of a grown cluster has lost both its journal and its marker file.
+
+    It would take itself for a new cluster of one. That other nodes have journals shows that it has had one.
+    """
+    if not project.node_kind.is_built_in or "," in node.environment.get("PEERS", ",") or not is_fresh(node):
+        return False
+    is_first_member = node.environment["PEERS"].startswith(f"{node.id}=")
+    has_marker = os.path.lexists(find_markers_dir(project) / f"node_{node.id}")
+    return is_first_member and not has_marker and not all(map(is_fresh, project.nodes))
 
 
 def _has_custom_cluster(project: ComposeProject) -> bool:
