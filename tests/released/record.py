@@ -300,9 +300,9 @@ def play_failed_client(version):
     version.run("up --engine local --json")
     signal_file.touch()
     version.run("wait --timeout 90 --json", codes=(1,))
+    version.run("send one --json")
+    version.run("verify --json", codes=(0, 1))  # up to 0.19.0, a crash left the exit code at 0
     version.run_each("""
-        send one --json
-        verify --json
         down --json
         runs show --json
         runs pack -o ../failed-client-run.tar.gz --json

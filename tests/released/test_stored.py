@@ -1,6 +1,7 @@
 """People who stored something with a released version: today's version reads all of it, and their nodes go on with it."""
 
 import json
+import shlex
 import shutil
 import tarfile
 
@@ -104,11 +105,27 @@ def test_a_stored_hand_written_project_goes_on(release, tmp_path):
         votesync(directory, "down", "--no-keep", code=None)
 
 
+def _expect_result(name):
+    """Return the exit code and the reason. Runs before 0.11.0 do not record whether the user's clients have finished."""
+    commit, _, kind = name.partition("/")
+    if kind == "failed-client-run":
+        return 1, "crash"
+    if kind in ("foreign", "hand-written-run") and commit not in select_releases("0.11.0").values():
+        return 3, "no-evidence"
+    return 0, "passed"
+
+
 @pytest.mark.parametrize("name", mark_first_and_last_as_smoke(RUNS))
 def test_a_recorded_run_is_verified_explained_drawn_and_reported(name, tmp_path):
     is_archive = name.endswith("run")
     directory, run = (tmp_path, str(HERE / f"{name}.tar.gz")) if is_archive else (unpack(name, tmp_path), "latest")
-    today = _rules(votesync(directory, "verify", "--run", run, "--json").stdout.splitlines())
+    code, reason = _expect_result(name)
+    lines = votesync(directory, "verify", "--run", run, "--json", code=code).stdout.splitlines()
+    result = json.loads(lines[-1])
+    assert result["reason"] == reason
+    if code == 3:
+        votesync(directory, *shlex.split(result["next_step"].splitlines()[-1])[1:])
+    today = _rules(lines)
     released = _verdict(name)
     if released.get("no-invention") == "NOT CHECKED":  # some blocks have no history, and PASS claimed too much for them
         released = {rule: then for rule, then in released.items() if rule not in NEED_HISTORIES}
@@ -154,8 +171,9 @@ def _follow_refusal_of_old_source(directory, empty):
 
 
 def test_a_recorded_run_still_names_its_failed_clients(tmp_path):
-    done = votesync(tmp_path, "verify", "--run", str(HERE / "f3243ea/failed-client-run.tar.gz"), "--json")
-    assert json.loads(done.stdout.splitlines()[-1])["failed_clients"] == 5
+    done = votesync(tmp_path, "verify", "--run", str(HERE / "f3243ea/failed-client-run.tar.gz"), "--json", code=1)
+    result = json.loads(done.stdout.splitlines()[-1])
+    assert (result["reason"], result["failed_clients"]) == ("crash", 5)
     assert "This client gives up." in done.stderr
 
 

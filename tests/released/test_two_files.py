@@ -265,4 +265,4 @@ def test_down_records_the_file_of_a_cluster_whose_compose_file_was_deleted(tmp_p
     finally:
         said = votesync(tmp_path, "down").stdout
     assert "Not recorded" not in said
-    assert "1 block" in votesync(tmp_path, "verify", "--run", "latest", "--strict").stdout
+    assert "1 message" in votesync(tmp_path, "verify", "--run", "latest", "--strict").stdout

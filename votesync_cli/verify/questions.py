@@ -335,12 +335,7 @@ def _count_messages(facts: RunFacts) -> Finding:
     if file.unread_lines:
         code = Code.OWN_FORMAT if file.has_own_format else Code.NO_EVIDENCE
         return on_messages(code, f"{text}, but only messages in the assignment's format can be counted")
-    counts = sorted(file.by_client.values())
-    if counts[1:]:
-        each = f"{counts[0]:,}" if counts[0] == counts[-1] else f"{counts[0]:,} to {counts[-1]:,}"
-        text += f", {each} from each of {len(counts)} clients"
-    elif counts:
-        text += " of one client"
+    text += _describe_shares(file)
     if facts.expected_messages == file.messages and not (file.has_damaged_lines or facts.state.unanswered):
         return on_messages(Code.PASSED, f"{text}, as expected")
     if doubt := _explain_doubtful_count(facts):
@@ -357,6 +352,15 @@ def _count_messages(facts: RunFacts) -> Finding:
     if not (facts.state.finished_clients or facts.state.have_nodes_finished) or not _is_over(facts):
         return on_messages(Code.NO_EVIDENCE, f"{text}. Their numbers have no gap, but the clients may have more to send")
     return on_messages(Code.PASSED, f"{text}, without a gap in their numbers")
+
+
+def _describe_shares(file: FileFacts) -> str:
+    """Return what follows the count to say how many messages each client has; "" if that is not known."""
+    counts = sorted(file.by_client.values())
+    if not counts[1:]:
+        return " of one client" if counts else ""
+    each = f"{counts[0]:,}" if counts[0] == counts[-1] else f"{counts[0]:,} to {counts[-1]:,}"
+    return f", {each} from each of {len(counts)} clients"
 
 
 def _explain_doubtful_count(facts: RunFacts) -> str:

@@ -157,7 +157,6 @@ def summarize_file(report: Report) -> FileFacts:
     """Return what a report says about the file."""
     unchecked = {verdict.rule: verdict for verdict in report.unchecked}
     passed = {verdict.rule for verdict in report.verdicts if verdict.status is Status.PASS}
-    by_client = dict(zip(report.client_names, report.message_counts, strict=True))
     has_uneven_numbers = "session-order" in unchecked and bool(unchecked["session-order"].remark)
     problems = dict.fromkeys(note.problem for note in report.findings if note.problem and not note.is_about_run)
     # A first round has one message of each client. A file with more, and without a separator, has no rounds at all.
@@ -169,7 +168,7 @@ def summarize_file(report: Report) -> FileFacts:
         messages=report.blocks,
         rounds=report.rounds,
         senders=report.sessions,
-        by_client=by_client if sum(by_client.values()) == report.blocks else {},
+        by_client=report.messages_by_client,
         broken_rules=_list_broken_rules(report),
         has_open_round=any(map(is_open_round, report.failed)) and do_separators_end_rounds,
         is_partly_checked=bool(report.unchecked_bytes or ("complete" in unchecked and report.blocks)),

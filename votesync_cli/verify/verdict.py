@@ -318,6 +318,12 @@ class Report:
         return tuple(verdict for verdict in self.verdicts if verdict.status is Status.NOT_CHECKED)
 
     @property
+    def messages_by_client(self) -> dict[str, int]:
+        """How many messages each client has in the file; empty unless that accounts for all of them."""
+        counts = dict(zip(self.client_names, self.message_counts, strict=True))
+        return counts if sum(counts.values()) == self.blocks else {}
+
+    @property
     def is_empty(self) -> bool:
         """Whether there was nothing to check."""
         return self.size == 0 and not self.failed
@@ -381,9 +387,8 @@ class Report:
 
 
 def _list_fields_of_users_nodes(report: Report) -> dict[str, Any]:
-    counts = dict(zip(report.client_names, report.message_counts, strict=True))
     return {
-        "messages_by_client": counts if sum(counts.values()) == report.blocks else {},
+        "messages_by_client": report.messages_by_client,
         "nothing_compared": [verdict.rule for verdict in report.verdicts if verdict.has_compared_nothing],
         "older_lines": report.older_lines,
     }
