@@ -29,6 +29,7 @@ from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.reading.missing_file import describe_rollback
 from votesync_cli.evidence.reading.watching import RunWatch
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.write_obstacle import find_write_obstacle
 from votesync_cli.progress import is_showing_steps, print_note, print_progress, report_activity
 from votesync_cli.result import CommandResult, plural
 from votesync_cli.views.steps import show_steps
@@ -48,7 +49,7 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None, idle: Idl
 
     Clients send one message a second by default, so that you can watch them. `wait` lets them send the rest at full speed,
     unless you chose a rate with `up --rate`. It reports each node or client that fails, and each message that gets no
-    answer.
+    answer. With --idle, or without clients, the exit code is 3 if votesync's nodes cannot write.
 
     Examples:
       votesync wait --timeout 60 && votesync verify
@@ -62,12 +63,15 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None, idle: Idl
                 f"{project.file.name} declares no service as a client. {describe_other_services(project.other_services)}",
                 f"{DECLARE_CLIENT_HINT} Or send messages with {format_command('send')}." if can_send else DECLARE_CLIENT_HINT,
             )
-        if lacks_end:
+        if lacks_end and not project.node_kind.is_built_in:  # nothing shows whether the user's nodes work
             raise Inconclusive(
                 f"{project.file.name} has no clients to wait for.",
                 f"Send messages with {format_command('send')}." if can_send else DECLARE_CLIENT_HINT,
             )
         deadline = float("inf") if timeout is None else time.monotonic() + timeout
+        if lacks_end:
+            _require_ability_to_write(engine, project, deadline)
+            return CommandResult(("There are no clients to wait for, and the cluster can write.",), [])
         if not project.node_kind.is_built_in:
             _report_failed_start(engine, project)
         with show_steps(global_options, has_rows=False):
@@ -75,6 +79,8 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None, idle: Idl
         nodes = _list_ended_nodes(project, engine.observe(project)) if project.declared_file else []
         clients = [*nodes, *filter(_has_failed, clients)] if nodes else clients
         failed = [client.service for client in clients if _has_failed(client)]
+        if idle is not None and not failed:
+            _require_ability_to_write(engine, project, deadline)
         last_output = {name: add_project_flags("".join(last_lines(engine, project, name, 1))) for name in failed}
         if not project.node_kind.is_built_in and (resent := sum(map(_count_resent_messages, project.own_clients))):
             print_note(
@@ -89,6 +95,17 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None, idle: Idl
             return summary
         rest = f", with {plural(running, 'client')} still running" if running else ""
         return replace(summary, page=(f"{project.output.name} has not grown for {idle:g}s{rest}.", *summary.page[1:]))
+
+
+def _require_ability_to_write(engine: Engine, project: ComposeProject, deadline: float) -> None:
+    """Make sure that votesync's nodes are idle only for lack of messages. Raises: Inconclusive, TimedOut, CommandFailed."""
+    observed = engine.observe(project)
+    _find_clients(project, observed)
+    if obstacle := find_write_obstacle(engine, project, observed, deadline):
+        hint = f"To see why, run {format_command('status')}."
+        if time.monotonic() >= deadline:
+            raise TimedOut("Timed out waiting for a cluster that can write.", hint)
+        raise Inconclusive(f"{obstacle[0].upper()}{obstacle[1:]}.", hint)
 
 
 def _report_failed_start(engine: Engine, project: ComposeProject) -> None:

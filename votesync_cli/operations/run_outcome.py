@@ -225,14 +225,10 @@ def _describe_restart_errors(run_evidence: RunEvidence) -> Iterator[str]:
             yield f"{name_services(group)} printed an error, and {restart} ({escape_for_terminal(error.message)})"
 
 
-def _describe_write_obstacle(report: Report, run_evidence: RunEvidence, evidence: Evidence) -> str:
-    """Return why votesync's own nodes cannot write now; "" if they can, or if there are none because the project is down."""
-    nodes = [each for each in run_evidence.services if each.role == "node"]
-    if not (nodes and run_evidence.project) or run_evidence.has_recorded_services or evidence.may_be_custom:
+def _describe_waiting_messages(report: Report, run_evidence: RunEvidence, evidence: Evidence) -> str:
+    """Return a clause if votesync's own nodes leave messages unwritten, which an edited node may do and still report health."""
+    if not run_evidence.is_live or run_evidence.has_recorded_services or evidence.may_be_custom:
         return ""
-    running = sum(node.state == "running" for node in nodes)
-    if 2 * running <= len(nodes):
-        return f"the cluster cannot write now, with {running} of {plural(len(nodes), 'node')} running"
     waiting = list_stalled(find_unanswered_of_run(run_evidence, evidence)) if report.unanswered else ()
     if waiting and run_evidence.read_quiet_seconds() >= STALL_SECONDS and any(map(is_running_client, run_evidence.services)):
         return f"the cluster writes nothing now, although {plural(len(waiting), 'message')} wait"
@@ -279,7 +275,7 @@ def gather_facts(report: Report, run_evidence: RunEvidence, evidence: Evidence) 
         idle_nodes=idle_nodes,
         written_at=written_at,
         restart_errors=list(_describe_restart_errors(run_evidence)),
-        write_obstacle=_describe_write_obstacle(report, run_evidence, evidence),
+        write_obstacle=evidence.write_obstacle or _describe_waiting_messages(report, run_evidence, evidence),
     )
     file = summarize_file(report)
     if file.has_own_format:

@@ -36,6 +36,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.notes import Note
 from votesync_cli.operations.run_outcome import Request, add_result, describe_caveat, excuse_open_round, explain_missing_file
 from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
+from votesync_cli.operations.write_obstacle import find_write_obstacle
 from votesync_cli.result import shorten_path
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.conclusion import Result
@@ -77,6 +78,9 @@ def check_run(run_evidence: RunEvidence, options: CheckOptions = DEFAULT_OPTIONS
         # The nodes may have repaired the file meanwhile, so that the check has seen parts of both versions.
         run_evidence = newer
         report, evidence = _check_and_explain(run_evidence, options)
+    if run_evidence.engine and run_evidence.project and not run_evidence.has_recorded_services:
+        obstacle = find_write_obstacle(run_evidence.engine, run_evidence.project, run_evidence.services)
+        evidence = replace(evidence, write_obstacle=obstacle)
     return CheckedRun(report, run_evidence, evidence)
 
 

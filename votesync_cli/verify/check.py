@@ -80,6 +80,7 @@ class Evidence:
     session_noun: str = "session"  # the user's word for it
     client_starts: ClientStarts = field(default_factory=ClientStarts)
     nodes_started_at: float = 0.0  # Unix time of their last start, if that is known
+    write_obstacle: str = ""  # a clause, if votesync's own nodes exist and cannot write now
 
     @property
     def may_be_custom(self) -> bool:

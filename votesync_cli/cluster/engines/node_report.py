@@ -25,6 +25,7 @@ class PeerLink(NamedTuple):
     is_connected: bool = False
     match: int | None = None
     lag: int | None = None
+    heard_ms: int | None = None  # since the leader last heard from the peer
 
 
 class Damage(NamedTuple):
@@ -77,6 +78,7 @@ class NodeReport:
     damage: tuple[Damage, ...] = ()
     level_waits_for: tuple[int, ...] = ()
     faults: tuple[FaultRule, ...] = ()
+    voters: int | None = None
 
     @property
     def connections(self) -> int:
@@ -118,6 +120,7 @@ def decode_report(answer: Mapping[str, Any]) -> NodeReport:
         damage=_decode_list(answer.get("damage"), _decode_damage),
         level_waits_for=_decode_list(answer.get("level_waits_for"), _decode_integer),
         faults=_decode_list(answer.get("faults"), _decode_fault),
+        voters=_decode_integer(answer.get("nodes")),
     )
 
 
@@ -152,7 +155,8 @@ def _decode_list(value: object, decode: Callable[[object], T | None]) -> tuple[T
 
 
 def _decode_link(link: Mapping[str, Any]) -> PeerLink:
-    return PeerLink(_decode_flag(link.get("connected")), _decode_integer(link.get("match")), _decode_integer(link.get("lag")))
+    numbers = (_decode_integer(link.get(name)) for name in ("match", "lag", "heard_ms"))
+    return PeerLink(_decode_flag(link.get("connected")), *numbers)
 
 
 def _decode_turn(holder: Mapping[str, Any]) -> CurrentTurn | None:
