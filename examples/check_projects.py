@@ -2,6 +2,7 @@
 
     python check_projects.py submissions results --messages 250 --pauses 60
 
+The results are those of `votesync verify --json` and `votesync chaos --json`.
 A compose file can take over the machine that runs it, so use a disposable one. See docs/guides/teaching.md.
 """
 
@@ -35,69 +36,50 @@ from votesync_cli.escapes import escape_codes
 from votesync_cli.lab.classroom.folders import NotGraded, describe_files, prepare_copy
 from votesync_cli.lab.classroom.grading import NOT_GRADED, grade_class, print_line
 from votesync_cli.programs import end_process, find_compose
-from votesync_cli.result import plural
-from votesync_cli.verify.answers import FAILURES, TITLES, Answer, Question, Reply
-from votesync_cli.verify.conclusion import Conclusion, Outcome, Word
-from votesync_cli.verify.outcome import decide_outcome, describe_other_format
-from votesync_cli.verify.run_facts import RunFacts
 
-COLUMNS = ("student", "outcome", "messages", "under_pauses", "notes", *(question.value for question in Question))
+QUESTIONS = {
+    "keeps_running": "Starts and runs?",
+    "every_message": "Every message, once?",
+    "one_writer": "One writer at a time?",
+    "earliest_first": "Earliest time first?",
+    "format": "Assignment's format?",
+}
+COLUMNS = ("student", "outcome", "reason", "messages", "under_pauses", "reason_under_pauses", "notes", *QUESTIONS)
+ANSWERS = ("no", "probably not", "yes", "not tested")  # of two runs, the table shows the answer that comes first here
+WHOLE_RUN_QUESTIONS = ("keeps_running", "every_message")  # the test with slow nodes may end before the clients do
 COMPOSE_FILES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 COPY_PATH = re.compile(re.escape(os.path.realpath(tempfile.gettempdir())) + r".votesync-class-\w+.project")
 COMMAND_SECONDS = 900  # for any one command, above all for a build
 CLEANUP_SECONDS = 60  # for a command to end after it has timed out
-QUIET_SECONDS = 5  # without a write, after which the file of finished clients counts as complete
-SETTLE_SECONDS = 2  # after the last required message, in which a service may still crash or write it again
-POLL_SECONDS = 0.5
+POLL_SECONDS = 0.1
 FAILED = 1  # this and the next two are exit codes of votesync
 ENVIRONMENT = 4
 TIMED_OUT = 124
-FEEDBACK_LINES = 30
+DETAIL_LINES = 20  # of each run
 FEEDBACK_WIDTH = 120
-MIN_DETAIL_LINES = 3
-COMPLETION_UNKNOWN = "completion-unknown"
-PASSES = (Outcome.NO_MISTAKE, Outcome.ORDER_NOT_TESTED, COMPLETION_UNKNOWN)
-FINDINGS = (Outcome.MISTAKE, Outcome.POSSIBLE_MISTAKE, Outcome.NOT_FINISHED)
-SLOW_TEST = "Any node may be slow, and a correct program then only takes longer. This run's file is output-under-pauses.txt."
-SLOW_PASS = "The test with slow nodes has found nothing either. That is no proof that a program is correct."
-LAST_LINES = "transcript.txt ends with what each service printed last, which may show what it waits for."
-NO_SLOW_RESULT = "The test with slow nodes has no result, which is no sign of a mistake."
-FORMAT_RULE = """The format has two lines for each message, as in this example, and a line of 56 # after each round:
-  Container 2
-  Mensagem: client 2 time: 1797553545915993 - message: 1"""
-# The teacher chooses the options, the machine and the number of messages. A student knows only the rules of the handout.
-ADVICE_FOR_TEACHER = re.compile(r" --|(send|write) more|send at least|still be sending|Use Linux")
-UNPROVEN_RULE = re.compile(r"breaks [\w-]+, which only a history can prove")
-# Of two runs, a failure counts most, and a run that has tested a question counts more than one that has not.
-REPLY_RANKS = (*FAILURES, Reply.YES, Reply.NOT_TESTED)
 
 Row = dict[str, Any]
 
 
-class Result(NamedTuple):
-    """What one run has shown. The `details` support the `answers`, and the `commands` repeat the run.
+class Run(NamedTuple):
+    """The last `row` of `--json`, the lines that support it, the `command` that repeats the run, and a teacher's `note`."""
 
-    The `error` says why there was no run, or why it has no answers. Only the teacher can follow the `advice`.
-    The `last_lines` are those of nodes that may hang.
-    """
-
-    outcome: str
-    error: str = ""
-    messages: int | str = ""
+    row: Row
     details: Sequence[str] = ()
-    commands: Sequence[str] = ()
-    heading: str = ""
-    answers: Sequence[Answer] = ()
-    advice: str = ""
-    word: Word | None = None
-    last_lines: Sequence[str] = ()
+    command: str = ""
+    note: str = ""
 
+    @classmethod
+    def of_failed_start(cls, error: str, command: str) -> "Run":
+        """Return the result of a project that `up` could not build or start, so that `verify` has no run to check."""
+        answers = [{"question": each, "answer": "not tested", "evidence": "there was no run"} for each in QUESTIONS]
+        answers[0] |= {"answer": "no", "evidence": "the build or the start has failed"}
+        row = {"verdict": "FAIL", "reason": "failed-start", "sentence": f"FAIL: {answers[0]['evidence']}.", "answers": answers}
+        return cls(row, [error], command, error)
 
-class Service(NamedTuple):
-    """The name of a service, and its exit code unless it still runs."""
-
-    name: str
-    exit_code: int | None
+    @classmethod
+    def without_result(cls, error: Exception) -> "Run":
+        return cls({"verdict": NOT_GRADED, "reason": "", "sentence": f"Not graded: {error}", "answers": []})
 
 
 class Project:
@@ -125,10 +107,8 @@ class Project:
     def output(self) -> Path:
         return self.declared_file or self.folder / "shared_data" / "output.txt"
 
-    def run(
-        self, command: list[str], title: str, seconds: float = COMMAND_SECONDS, is_done: Callable[[], bool] = lambda: False
-    ) -> subprocess.CompletedProcess[str]:
-        """Run a command until it ends or `is_done`. If it has a title, add it to the transcript. Raises: NotGraded, OSError."""
+    def run(self, command: list[str], title: str, seconds: float = COMMAND_SECONDS) -> subprocess.CompletedProcess[str]:
+        """Run a command until it ends. If it has a title, add it to the transcript. Raises: NotGraded, OSError."""
         if self.stop.is_set():
             raise NotGraded("The check was stopped.")
         with tempfile.TemporaryFile() as stdout, tempfile.TemporaryFile() as stderr:  # a child may keep a pipe open
@@ -136,7 +116,7 @@ class Project:
                 command, cwd=self.folder, env=self.environment, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr
             )
             try:
-                is_in_time = self.wait_until(lambda: process.poll() is not None or is_done(), seconds, POLL_SECONDS / 5)
+                is_in_time = self.wait_until(lambda: process.poll() is not None, seconds)
             finally:
                 end_process(process, CLEANUP_SECONDS)
             stdout.seek(0)
@@ -148,19 +128,19 @@ class Project:
             raise NotGraded(f"`{title or ' '.join(command)}` did not end within {seconds:g} seconds.")
         return subprocess.CompletedProcess(command, process.returncode, output, errors)
 
-    def run_votesync(self, words: str, **limits: Any) -> subprocess.CompletedProcess[str]:
+    def run_votesync(self, words: str, seconds: float = COMMAND_SECONDS) -> subprocess.CompletedProcess[str]:
         # -P keeps Python from importing the student's files.
         command = [sys.executable, "-P", "-X", "utf8", "-m", "votesync_cli", "--engine", "docker", *words.split()]
-        return self.run(command, "" if "--json" in words else f"votesync {words}", **limits)
+        return self.run(command, "" if "--json" in words else f"votesync {words}", seconds)
 
     def run_compose(self, *words: str) -> subprocess.CompletedProcess[str]:
         return self.run([*find_compose()[0], *words], "")
 
-    def wait_until(self, is_done: Callable[[], bool], seconds: float, interval: float = POLL_SECONDS) -> bool:
+    def wait_until(self, is_done: Callable[[], bool], seconds: float) -> bool:
         """Return whether a condition has become true within this time. Raises: NotGraded after Ctrl-C."""
         deadline = time.monotonic() + seconds
         while not is_done():
-            if self.stop.wait(interval):
+            if self.stop.wait(POLL_SECONDS):
                 raise NotGraded("The check was stopped.")
             if time.monotonic() > deadline:
                 return False
@@ -170,10 +150,6 @@ class Project:
         is_readable = os.access(self.output, os.R_OK) and self.output.is_file()
         is_own = is_readable and self.output.resolve().is_relative_to(self.folder)  # a link may lead to any file
         return self.output.read_bytes() if is_own else b""
-
-    def has_messages(self, required: int | None) -> bool:
-        """Return whether the finished rounds have the required number of messages, or the whole file if it has no rounds."""
-        return required is not None and self.read_output().rsplit(b"\n#", 1)[0].count(b"\nMensagem:") >= required
 
     def measure_quiet_seconds(self, since: float) -> float:
         """Return for how long the file has not been written, at most since this Unix time."""
@@ -203,15 +179,6 @@ def select_project(name: str) -> tuple[str, ...]:
     return "--quiet", "--filter", f"label=com.docker.compose.project={name}"
 
 
-def inspect_services(name: str) -> list[Service]:
-    """Return the state of each container of a project. Raises: NotGraded, OSError."""
-    containers = run_docker("container", "ls", "--all", *select_project(name))
-    template = '{{index .Config.Labels "com.docker.compose.service"}},{{.State.Status}},{{.State.ExitCode}}'
-    lines = run_docker("container", "inspect", "--format", template, *containers) if containers else []
-    states = sorted(line.split(",") for line in lines)
-    return [Service(service, int(code) if status in ("exited", "restarting") else None) for service, status, code in states]
-
-
 def remove_containers(name: str) -> None:
     """Remove a project's containers, networks and volumes. `votesync down` would give each program time to end."""
     selection = select_project(name)
@@ -230,175 +197,74 @@ def remove_images(name: str) -> None:
         run_docker("image", "rm", *tags)
 
 
-def describe_failed_start(outcome: str, evidence: str, error: str) -> Result:
-    others = [Answer(each, Reply.NOT_TESTED, "there was no run") for each in Question if each is not Question.RUNS]
-    return Result(outcome, error, answers=[Answer(Question.RUNS, Reply.NO, evidence), *others])
+def read_rows(done: subprocess.CompletedProcess[str]) -> list[Row]:
+    """Return the rows that a command has printed as JSON. Raises: NotGraded unless the last one has a result."""
+    rows = [json.loads(line) for line in done.stdout.split("\n") if line]
+    if not rows or "verdict" not in rows[-1]:
+        raise NotGraded(quote_error(done))
+    return rows
 
 
-def judge_failed_start(project: Project, error: str, exit_code: int) -> Result:
-    """Return the result of a project that did not start. Raises: NotGraded unless the project is known to be the cause."""
+def list_details(rows: list[Row]) -> Iterator[str]:
+    """Yield what supports the result of `verify` or `chaos`: the first cause with its lines, the notes and the idle nodes."""
+    summary = rows[-1]
+    yield from summary.get("violation", ())
+    causes = [cause["cause"] for cause in summary.get("causes", ())]
+    broken = [row for row in rows if row.get("counterexample")]
+    # The other violations may follow from the first cause. A difference in the format explains none of them.
+    for row in sorted(broken, key=lambda row: (row["rule"] == "framing", row["rule"] not in causes))[:1]:
+        example = row["counterexample"]
+        yield f"The first case: {example['what']}."
+        yield from (f"  {place['line'] or ''} | {' '.join(place['text'].split())}" for place in example["places"])
+        yield example.get("hint", "")
+    yield from summary.get("notes", ())
+    if summary["idle_nodes"]:
+        yield "The last line that each node has printed:"
+        yield from (f"  {node['name']} | {node['last_line'] or '(nothing)'}" for node in summary["idle_nodes"])
+
+
+def require_fault_of_project(project: Project, error: str, exit_code: int) -> str:
+    """Return the error of a start. Raises: NotGraded unless the project, and not this machine, is known to be its cause."""
     run_docker("version")  # fails if the engine is gone
     if any(file.name in error for file in Path(tempfile.gettempdir()).glob("votesync-crash-*")):  # votesync itself has failed
         raise NotGraded(error)
-    if project.run_compose("config", "--quiet").returncode or exit_code in (FAILED, TIMED_OUT):
-        return describe_failed_start("does-not-start", "it does not start", error)
+    if exit_code in (FAILED, TIMED_OUT) or project.run_compose("config", "--quiet").returncode:
+        return error
     if exit_code == ENVIRONMENT and project.run_compose("build").returncode:
-        return describe_failed_start("does-not-build", "it does not build", error)
+        return error
     raise NotGraded(error)
 
 
-def start_project(project: Project) -> Result | None:
-    """Start all services, also those to which votesync gives no role. Return the result if that fails."""
+def start_project(project: Project) -> str:
+    """Start all services, also those to which votesync gives no role. Return the error if that fails. Raises: NotGraded."""
     up = project.run_votesync("up --fresh")
     if up.returncode:
-        return judge_failed_start(project, quote_error(up), up.returncode)
+        return require_fault_of_project(project, quote_error(up), up.returncode)
     project.transcript[-1] = project.transcript[-1].removesuffix(up.stdout)  # it suggests commands for a running cluster
-    started = {service.name for service in inspect_services(project.name)}
+    started = {json.loads(line)["service"] for line in project.run_votesync("ps --json").stdout.splitlines()}
     if others := [service for service in project.run_compose("config", "--services").stdout.split() if service not in started]:
         project.other_services = others
         up = project.run_compose("up", "--detach", "--build", "--no-deps", "--", *others)
         if up.returncode:
             output = f"{up.stdout}{up.stderr}"  # Compose prints the output of a build on stdout
             project.transcript.append(output)
-            return judge_failed_start(project, output.strip() or quote_error(up), ENVIRONMENT)
+            return require_fault_of_project(project, output.strip() or quote_error(up), ENVIRONMENT)
         project.transcript.append(f"Compose has started the other services: {', '.join(others)}.\n")
-    return None
+    return ""
 
 
-def await_run(project: Project, options: argparse.Namespace) -> tuple[list[Service], bool]:
-    """Wait for the end of the run. Return its clients, and whether the time limit has ended it. Raises: NotGraded, OSError."""
+def await_run(project: Project, options: argparse.Namespace) -> bool:
+    """Wait until the file has stopped growing. Return whether it has, within the time limit. Raises: NotGraded, OSError."""
     began = time.time()
-    rows = list(map(json.loads, project.run_votesync("ps --json").stdout.splitlines()))
-    nodes = {row["service"] for row in rows if row["role"] == "node"}
-    names = {*project.other_services, *(row["service"] for row in rows if row["role"] == "client")}
-
-    def list_clients() -> list[Service]:
-        services = inspect_services(project.name)
-        senders = [service for service in services if service.name in nodes or not project.declared_file]
-        if all(service.exit_code is not None for service in senders):  # whichever were the clients, they have ended
-            return senders
-        return [service for service in services if service.name in names]
-
-    def is_over() -> bool:
-        if project.has_messages(options.messages):
-            return True
-        quiet = project.measure_quiet_seconds(began)
-        if quiet >= options.idle:
-            return True
-        if options.messages or quiet < QUIET_SECONDS:
-            return False
-        clients = list_clients()
-        return bool(clients) and all(client.exit_code is not None for client in clients)
-
     words = f"wait --idle {options.idle} --timeout {options.seconds} --json"
-    wait = project.run_votesync(words, seconds=options.seconds + COMMAND_SECONDS, is_done=is_over)
-    if wait.returncode in (0, FAILED):  # `wait` does not know the other services, and a node may answer first and write later
-        project.wait_until(is_over, options.seconds)
-    elif wait.returncode != TIMED_OUT and not is_over():
-        raise NotGraded(quote_error(wait))
-    has_reached_limit = time.time() >= began + options.seconds and not is_over()
-    if project.has_messages(options.messages):
-        project.stop.wait(SETTLE_SECONDS)
-    return list_clients(), has_reached_limit
+    if project.run_votesync(words, options.seconds + COMMAND_SECONDS).returncode == TIMED_OUT:
+        return False
+    # `wait` ends with the clients that it knows, but a node may answer first and write later.
+    return project.wait_until(lambda: project.measure_quiet_seconds(began) >= options.idle, options.seconds + options.idle)
 
 
-def complete_facts(
-    row: Row, required: int | None, clients: Sequence[Service] = (), calm: Row | None = None, idle_seconds: float = 0
-) -> RunFacts:
-    """Return the facts in the last row of `verify --json` or `chaos --json`, with those that only this script has.
-
-    These are the required messages, the `clients` that it has started itself, the row of the `calm` run before, and the
-    `idle_seconds` without a write after which it has ended the run.
-    """
-    facts = RunFacts.from_json(row["facts"])
-    finished = [*facts.state.finished_clients, *(client.name for client in clients if client.exit_code == 0)]
-    state = facts.state._replace(
-        # If the file has fewer names, some of these services may be jobs that send nothing.
-        finished_clients=finished if len(finished) <= facts.file.senders else facts.state.finished_clients,
-        stalled_seconds=facts.state.stalled_seconds or idle_seconds,
-        running_clients=[*facts.state.running_clients, *(client.name for client in clients if client.exit_code is None)],
-        crashed=[*facts.state.crashed, *(client.name for client in clients if client.exit_code)],
-    )
-    file = facts.file
-    has_own_gaps = file.has_uneven_numbers and not file.has_damaged_lines  # damage hides messages from the count
-    if calm and has_own_gaps and not RunFacts.from_json(calm["facts"]).file.has_uneven_numbers:
-        file = file._replace(problems=[*file.problems, "a client's numbers repeat or have gaps, unlike in the calm run"])
-    if calm and facts.chaos and facts.chaos.ending == "stalled":
-        facts = facts._replace(chaos=facts.chaos._replace(calm_messages=RunFacts.from_json(calm["facts"]).file.most_messages))
-    return facts._replace(file=file, state=state, expected_messages=required or facts.expected_messages)
-
-
-def judge_row(row: Row, required: int | None, calm: Row | None = None) -> Conclusion:
-    """Let votesync judge the last row of `chaos --json`."""
-    return decide_outcome(complete_facts(row, required, calm=calm))
-
-
-def omit_end_of_run(facts: RunFacts) -> RunFacts:
-    """Return the facts of a run that was not allowed to end. What its file still lacks is no mistake."""
-    is_incomplete = bool(facts.expected_messages) or facts.file.has_open_round or facts.file.is_partly_checked
-    return facts._replace(
-        file=facts.file._replace(is_partly_checked=is_incomplete),
-        state=facts.state._replace(finished_clients=(), unanswered=0, stalled_seconds=0),
-        expected_messages=None,
-    )
-
-
-def explain_time_limit(run: Result, required: int | None, seconds: int) -> Result:
-    """Name the time limit in the answers that it has left open. A mistake that was found before the limit stays one."""
-    limit = f"the time limit of {plural(seconds, 'second')}"
-    count = f" with {run.messages} of the {required} messages" if required else ""
-    reasons = {
-        Question.RUNS: f"nothing has crashed, but the run had not ended at {limit}",
-        Question.MESSAGES: f"the run was stopped at {limit}{count}",
-    }
-    answers = [
-        Answer(each.question, Reply.NOT_TESTED, reasons[each.question])
-        if each.question in reasons and each.answer not in FAILURES
-        else each
-        for each in run.answers
-    ]
-    has_failed = any(each.answer in FAILURES for each in answers)
-    heading = run.heading if has_failed else f"No mistake found before {limit}"
-    return run._replace(heading=heading, answers=answers, advice="To let this run finish, raise --seconds.")
-
-
-def list_failures(answers: Iterable[Answer]) -> list[Answer]:
-    """Return the answers that decide against a run, the worst first."""
-    return sorted((each for each in answers if each.is_failure), key=lambda each: REPLY_RANKS.index(each.answer))
-
-
-def read_rows(done: subprocess.CompletedProcess[str]) -> list[Row]:
-    """Return the rows that a command has printed as JSON. Raises: NotGraded unless the last one has the facts of a run."""
-    rows = [json.loads(line) for line in done.stdout.split("\n") if line]
-    if not rows or "verdict" not in rows[-1]:
-        raise NotGraded(quote_error(done))
-    if "facts" not in rows[-1]:
-        raise NotGraded(f"The project runs votesync's own node. The verdict of `verify` is {rows[-1]['verdict']}.")
-    return rows
-
-
-def list_details(rows: list[Row], outcome: str) -> list[str]:
-    """Return what supports an outcome, from the rows of `verify --json`."""
-    if outcome in PASSES:
-        return []
-    if outcome != Outcome.MISTAKE:
-        return list(rows[-1]["signs"])
-    causes = [cause["cause"] for cause in rows[-1]["causes"]]  # the other violations may follow from the first one
-    mistakes = RunFacts.from_json(rows[-1]["facts"]).file.broken_rules  # a difference in the format is none
-    first_cause = [cause for cause in causes if cause in mistakes][:1] or (causes[:1] if mistakes else ["complete"])
-    for row in sorted(rows, key=lambda row: row.get("rule") not in first_cause):
-        if example := row.get("counterexample"):
-            quote = [f"  {place['line'] or ''} | {' '.join(place['text'].split())}" for place in example["places"]]
-            return [f"The first case: {example['what']}.", *quote, example.get("hint", "")]
-    return []
-
-
-def list_last_lines(conclusion: Conclusion) -> list[str]:
-    """Return what each node has printed last, if the run has a finding and the file has stopped while the nodes still ran."""
-    if conclusion.outcome in PASSES or not conclusion.idle_nodes:
-        return []
-    rows = (f"  {node.name} | {node.last_line or '(nothing)'}" for node in conclusion.idle_nodes)
-    return ["The last line that each node has printed:", *rows]
+def add_messages(words: str, options: argparse.Namespace) -> str:
+    return f"{words} --messages {options.messages}" if options.messages else words
 
 
 def format_commands(project: Project, *tests: str) -> str:
@@ -409,226 +275,108 @@ def format_commands(project: Project, *tests: str) -> str:
     return " && ".join(commands)
 
 
-def summarize_calm_run(
-    rows: list[Row],
-    required: int | None,
-    clients: Sequence[Service],
-    others: Sequence[str],
-    idle_seconds: float = 0,
-    reached_limit: int = 0,
-) -> Result:
-    """Return the result for the rows of `verify --json`. Of the `clients`, votesync does not know the `others`.
-
-    `reached_limit` is the time limit in seconds, if that has ended the run.
-    """
-    summary = rows[-1]
-    facts = complete_facts(summary, required, [client for client in clients if client.name in others], None, idle_seconds)
-    file = facts.file
-    is_cut_short = reached_limit and not (required and file.most_messages >= required)
-    conclusion = decide_outcome(omit_end_of_run(facts) if is_cut_short else facts)
-    details = [*list_details(rows, conclusion.outcome), *filter(None, [summary["older_lines"]])]
-    run = Result(conclusion.outcome.value, "", file.most_messages, details, (), conclusion.heading, conclusion.answers)
-    run = run._replace(word=conclusion.word, last_lines=[] if is_cut_short else list_last_lines(conclusion))
-    if is_cut_short:
-        run = explain_time_limit(run, None if file.unread_lines else required, reached_limit)
-    if conclusion.outcome in PASSES and not (required or clients):
-        doubt = "No service is known to be a client, so it is unknown whether all messages were sent."
-        advice = f"{doubt} Give their number with --messages. {run.advice}".strip()
-        return run._replace(outcome=COMPLETION_UNKNOWN, details=[doubt, *details], advice=advice)
-    return run
-
-
 def record_last_lines(project: Project) -> None:
-    """Add to the transcript what each service has printed last."""
-    words = ["logs", "--no-color", "--tail", "10"]
-    project.run([*find_compose()[0], *words], f"docker compose {' '.join(words)}")
+    """Add to the transcript what the services have printed last, if votesync does not know them all."""
+    if project.other_services:
+        words = ["logs", "--no-color", "--tail", "10"]
+        project.run([*find_compose()[0], *words], f"docker compose {' '.join(words)}")
 
 
-def check_calm_run(project: Project, result: Path, options: argparse.Namespace) -> Result:
+def check_calm_run(project: Project, result: Path, options: argparse.Namespace) -> Run:
     """Run a project without faults, and keep its file. Raises: NotGraded, OSError."""
-    if failure := start_project(project):
-        return failure._replace(commands=[format_commands(project)])
-    began = time.time()
-    clients, has_reached_limit = await_run(project, options)
-    quiet = project.measure_quiet_seconds(began)
-    verify = project.run_votesync("verify --json")
+    if error := start_project(project):
+        return Run.of_failed_start(error, format_commands(project))
+    has_ended = await_run(project, options)
+    words = add_messages("verify", options)
+    verify = project.run_votesync(f"{words} --json")
     (result / "verify.jsonl").write_text(verify.stdout, "utf-8")
     (result / "output.txt").write_bytes(project.read_output())
     rows = read_rows(verify)
-    run = summarize_calm_run(
-        rows,
-        options.messages,
-        clients,
-        project.other_services,
-        idle_seconds=quiet if quiet >= options.idle else 0,
-        reached_limit=options.seconds if has_reached_limit else 0,
-    )
-    is_only_late = has_reached_limit and not list_failures(run.answers)
-    if run.outcome in PASSES or is_only_late:  # `verify` knows neither the required messages nor the limit, and would mislead
-        return run
-    project.run_votesync("verify")
-    if run.outcome in (Outcome.NOT_FINISHED, Outcome.NOT_TESTED) and not run.details:
-        run = run._replace(details=[verify.stderr])  # it shows where each service has stopped
-        if rows[-1]["facts"]["state"]["stalled_seconds"]:  # its table has the last lines then
-            run = run._replace(last_lines=())
-    if run.outcome == Outcome.NOT_FINISHED and project.other_services:  # `verify` does not quote them
-        record_last_lines(project)
-        run = run._replace(details=[*run.details, LAST_LINES])
-    return run._replace(commands=[f"{format_commands(project, f'wait --idle {options.idle}')}; votesync verify"])
+    project.run_votesync(words)
+    record_last_lines(project)
+    if "messages_by_client" not in rows[-1]:
+        raise NotGraded(f"The project runs votesync's own node. The result of `verify` is {rows[-1]['verdict']}.")
+    notes = [] if has_ended else ["The run had not ended at its time limit. To let it finish, raise --seconds."]
+    if not has_ended and rows[-1]["reason"] == "missing-messages":  # the nodes may yet write them
+        raise NotGraded(notes[0])
+    if project.other_services:
+        notes.append(f"These services are neither nodes nor clients, so none was checked: {', '.join(project.other_services)}.")
+    command = f"{format_commands(project, f'wait --idle {options.idle}')}; votesync {words}"
+    return Run(rows[-1], list(list_details(rows)), command, " ".join(notes))
 
 
-def omit_advice(answer: Answer) -> Answer:
-    """Return an answer of `chaos` without the advice that a student cannot follow."""
-    if answer.answer in FAILURES:  # it may quote an error of the student's program, with that program's options
-        return answer
-    sentences = [sentence for sentence in answer.evidence.split(". ") if not ADVICE_FOR_TEACHER.search(sentence)]
-    return answer._replace(evidence=". ".join(sentences) or "too few writes could be tested")
-
-
-def summarize_slow_run(summary: Row, required: int | None, calm: Row, commands: str, seconds: int) -> Result:
-    """Return the result for the last row of `chaos --json`, which has run for at most so many `seconds`."""
-    conclusion = judge_row(summary, required, calm)
-    details = summary["violation"] if conclusion.outcome in FINDINGS else ()
-    answers = list(map(omit_advice, conclusion.answers))
-    run = Result(conclusion.outcome.value, "", summary["messages"], details, [commands], conclusion.heading, answers)
-    if conclusion.outcome == Outcome.NOT_FINISHED:
-        run = run._replace(last_lines=list_last_lines(conclusion))
-    if summary["facts"]["chaos"]["ending"] != "writing":
-        return run
-    advice = "To give the test with slow nodes more time, raise --pauses."
-    if conclusion.outcome == Outcome.NOT_TESTED:
-        return run._replace(details=[f"It was stopped at its time limit of {plural(seconds, 'second')}."], advice=advice)
-    return run if answers == list(conclusion.answers) else run._replace(advice=advice)
-
-
-def check_slow_run(project: Project, result: Path, options: argparse.Namespace, *, has_other_services: bool) -> Result:
+def check_slow_run(project: Project, result: Path, options: argparse.Namespace, *, has_other_services: bool) -> Run:
     """Run a project while one node after the other is slow, and keep its file. Raises: NotGraded, OSError."""
-    words = f"chaos --kinds slow --seed 1 --for {options.pauses}s --drain {options.idle}s"
+    words = add_messages(f"chaos --kinds slow --seed 1 --for {options.pauses}s --drain {options.idle}s", options)
     if not has_other_services:  # votesync would not start those
         words += " --fresh"
-    elif failure := start_project(project):
-        raise NotGraded(failure.error)
-    summary = read_rows(project.run_votesync(f"{words} --json", seconds=options.pauses + COMMAND_SECONDS))[-1]
+    elif error := start_project(project):
+        raise NotGraded(error)
+    rows = read_rows(project.run_votesync(f"{words} --json", options.pauses + COMMAND_SECONDS))
     (result / "output-under-pauses.txt").write_bytes(project.read_output())
-    project.transcript.append("\n".join([f"$ votesync {words}", *summary["explanation"], ""]))
-    calm = json.loads((result / "verify.jsonl").read_bytes().splitlines()[-1])
-    commands = format_commands(project, words) if has_other_services else f"votesync {words}"
-    run = summarize_slow_run(summary, options.messages, calm, commands, options.pauses)
-    if run.outcome == Outcome.NOT_FINISHED:
-        record_last_lines(project)
-        return run._replace(details=[*run.details, LAST_LINES])
-    return run
+    details = list(list_details(rows))
+    answers = map(format_answer, rows[-1]["answers"])
+    project.transcript.append("\n".join([f"$ votesync {words}", *details, *answers, rows[-1]["sentence"], ""]))
+    record_last_lines(project)
+    return Run(rows[-1], details, format_commands(project, words) if has_other_services else f"votesync {words}")
 
 
-def combine_answers(calm: Answer, slow: Answer, *, has_calm_passed: bool) -> Answer:
-    """Return the answer that says more. If both are the same, only two writers are tested better by slow nodes."""
-    needs_whole_run = calm.question in (Question.RUNS, Question.MESSAGES)
-    if needs_whole_run and not has_calm_passed and slow.answer not in FAILURES:  # the test may end before the clients do
-        return calm
-    slow = slow._replace(evidence=f"with slow nodes, {slow.evidence}")
-    pair = (slow, calm) if calm.question is Question.WRITERS else (calm, slow)
-    return min(pair, key=lambda each: REPLY_RANKS.index(each.answer))
+def select_answers(calm: Run, slow: Run | None) -> list[Row]:
+    """Return for each question the answer of the run that says more."""
+    answers = {each["question"]: each for each in calm.row["answers"]}
+    for each in slow.row["answers"] if slow else ():
+        question = each["question"]
+        is_partial = each["answer"] == "yes" and question in WHOLE_RUN_QUESTIONS
+        if not is_partial and ANSWERS.index(each["answer"]) < ANSWERS.index(answers[question]["answer"]):
+            answers[question] = each | {"evidence": f"with slow nodes, {each['evidence']}"}
+    return list(answers.values())
 
 
-def join_details(calm: Result, slow_details: list[str]) -> list[str]:
-    """Return the details of both runs, each under the name of its run. Those that support a failure come first."""
-    if not calm.details:
-        return slow_details
-    first = ["In the run without delays:", *calm.details]
-    second = ["In the test with slow nodes:", *slow_details]
-    return [*first, *second] if list_failures(calm.answers) else [*second, *first]
+def format_answer(answer: Row) -> str:
+    return f"{QUESTIONS[answer['question']]} {answer['answer'].capitalize()}: {answer['evidence']}."
 
 
-def update_heading(calm: Result, answers: Sequence[Answer]) -> str:
-    """Return the heading of the calm run, without the open questions that the test with slow nodes has answered."""
-    if calm.word is Word.OTHER_FORMAT:
-        return describe_other_format(answers)
-    is_sorted = any(each.question is Question.ORDER and each.answer is Reply.YES for each in answers)
-    return "No mistake found" if calm.word is Word.ORDER_NOT_TESTED and is_sorted else calm.heading
-
-
-def combine_runs(calm: Result, slow: Result | None) -> Result:
-    """Return the one verdict that the feedback, the notes and the console give."""
-    if slow is None:
-        return calm
-    has_calm_passed = calm.outcome in PASSES
-    answers = list(map(partial(combine_answers, has_calm_passed=has_calm_passed), calm.answers, slow.answers)) or calm.answers
-    outcome = calm.outcome if slow.outcome == calm.outcome else f"{calm.outcome} (with slow nodes: {slow.outcome})"
-    both = calm._replace(outcome=outcome, answers=answers, advice=" ".join(filter(None, [calm.advice, slow.advice])))
-    if slow.error:
-        return both._replace(details=[*calm.details, NO_SLOW_RESULT], advice=f"{both.advice} With slow nodes: {slow.error}")
-    has_new_failure = any(each not in calm.answers for each in list_failures(answers))
-    if has_new_failure or (has_calm_passed and slow.outcome in FINDINGS):
-        # The answers of the calm run may hide why the other one has not finished.
-        reasons = [] if has_new_failure else [f"With slow nodes, {slow.answers[0].evidence}."]
-        details = join_details(calm, [*reasons, *slow.details, SLOW_TEST])
-        both = both._replace(details=details, commands=[*calm.commands, *slow.commands])
-        if has_calm_passed:
-            heading = "The run without delays has passed, but the test with slow nodes has not"
-            return both._replace(outcome=f"{slow.outcome} (with slow nodes)", heading=heading, last_lines=slow.last_lines)
-        return both._replace(heading=f"Without delays: {calm.heading}. With slow nodes: {slow.heading}")
-    if list_failures(answers):
-        reasons = [f"With slow nodes, {each.evidence}." for each in list_failures(slow.answers) if slow.outcome != calm.outcome]
-        return both._replace(details=[*calm.details, *reasons])
-    has_tested_writers = any(each.question is Question.WRITERS and each.answer is Reply.YES for each in slow.answers)
-    remarks = [SLOW_PASS] if has_tested_writers else [NO_SLOW_RESULT, *slow.details]
-    return both._replace(heading=update_heading(calm, answers), details=[*calm.details, *remarks])
-
-
-def wrap_texts(texts: Iterable[str], indent: str = "") -> list[str]:
+def wrap_texts(texts: Iterable[str]) -> list[str]:
     lines = escape_codes(hide_copy_path("\n".join(texts))).splitlines()
     return [
-        part for line in lines for part in textwrap.wrap(line, FEEDBACK_WIDTH, subsequent_indent=indent, break_on_hyphens=False)
+        part for line in lines for part in textwrap.wrap(line, FEEDBACK_WIDTH, subsequent_indent="  ", break_on_hyphens=False)
     ]
 
 
-def format_answer(answer: Answer) -> str:
-    return f"{TITLES[answer.question]} {answer.answer.capitalize()}: {answer.evidence}."
-
-
-def format_answers(answers: Iterable[Answer]) -> list[str]:
-    return wrap_texts(map(format_answer, answers), indent="  ")
-
-
-def format_repetition(commands: Sequence[str]) -> list[str]:
-    """Return the lines with which the feedback ends if something has failed."""
-    if not commands:
+def format_details(title: str, run: Run) -> list[str]:
+    """Return the details of a run and its command. Long details lose their middle, as an error often ends with its cause."""
+    if run.row["verdict"] == "PASS" or not run.command:
         return []
+    lines = wrap_texts(run.details)
+    if len(lines) > DETAIL_LINES:
+        lines[DETAIL_LINES // 2 : -DETAIL_LINES // 2] = ["…"]
     setting = f"export {OUTPUT_VARIABLE}={shlex.quote(file)}; " if (file := os.environ.get(OUTPUT_VARIABLE)) else ""
-    runs = "both runs" if commands[1:] else "the run"
-    return [
-        f"transcript.txt has the full output. To repeat {runs} in your project:",
-        *(f"  {setting}{each}" for each in commands),
-    ]
+    repetition = ["transcript.txt has the full output. To repeat the run in your project:", f"  {setting}{run.command}"]
+    return ["", f"{title}:", *lines, *repetition]
 
 
-def format_feedback(verdict: Result) -> str:
-    """Return feedback.txt, with the failures first. Long details lose their middle: an error often ends with its cause."""
-    failed = list_failures(verdict.answers)
-    heading = [f"{verdict.heading}."] if verdict.heading else []
-    start = [f"Outcome: {verdict.outcome}", *wrap_texts(heading), *format_answers(failed)]
-    others = [each for each in verdict.answers if each not in failed]
-    wrong_format = [each for each in others if each.answer in FAILURES]
-    end = [*format_answers(wrong_format), *FORMAT_RULE.splitlines()] if wrong_format else []
-    end += format_answers(each for each in others if each not in wrong_format)
-    if verdict.error and verdict.answers:
-        end = ["The other questions were not tested, because there was no run."]
-    details = wrap_texts([verdict.error, *(UNPROVEN_RULE.sub("is a mistake", each) for each in verdict.details)])
-    last_lines = [escape_codes(line)[:FEEDBACK_WIDTH] for line in verdict.last_lines]
-    repetition = format_repetition(verdict.commands)
-    room = max(MIN_DETAIL_LINES, FEEDBACK_LINES - len(start) - len(end) - len(last_lines) - len(repetition))
-    if len(details) > room:
-        details[(room - 1) // 2 : -(room // 2)] = ["…"]
-    details += last_lines
-    lines = [*start, *details, *end] if failed else [*start, *end, *details]
-    return "\n".join([*lines, *repetition, ""])
-
-
-def format_notes(verdict: Result) -> str:
-    """Return what the teacher needs beside the columns: the reason for each answer that is no "yes", and what to change."""
-    reasons = [format_answer(each) for each in verdict.answers if each.answer is not Reply.YES]
-    texts = [verdict.error] if verdict.error else [f"{verdict.heading}.", *reasons, verdict.advice]
-    return " ".join(hide_copy_path(" ".join(texts)).split())
+def write_feedback(result: Path, calm: Run, slow: Run | None) -> Row:
+    """Write feedback.txt, and return the cells of the table, with the `headline` for the console."""
+    runs = {"Without delays": calm, "With slow nodes": slow} if slow else {"Without delays": calm}
+    sentences = [f"{title}: {run.row['sentence']}" if slow else run.row["sentence"] for title, run in runs.items()]
+    answers = select_answers(calm, slow)
+    lines = [*wrap_texts(sentences), *([""] if answers else []), *wrap_texts(map(format_answer, answers))]
+    for title, run in runs.items():
+        lines += format_details(title, run)
+    (result / "feedback.txt").write_text("\n".join([*lines, ""]), "utf-8", errors="replace")
+    notes = [*sentences, *(format_answer(each) for each in answers if each["answer"] != "yes"), calm.note]
+    cells = {
+        "outcome": calm.row["verdict"],
+        "reason": calm.row["reason"],
+        "messages": calm.row.get("blocks", ""),
+        "notes": " ".join(hide_copy_path(" ".join(notes)).split()),
+        "headline": calm.row["verdict"],
+        **{each["question"]: each["answer"] for each in answers},
+    }
+    if slow:
+        cells |= {"under_pauses": slow.row["verdict"], "reason_under_pauses": slow.row["reason"]}
+        cells["headline"] += f" (with slow nodes: {slow.row['verdict']})"
+    return cells
 
 
 def list_mounted_paths(project: Project) -> Iterator[Path]:
@@ -697,7 +445,7 @@ def open_copy(submission: Path, name: str, stop: Event, transcript: list[str]) -
 
 def check_submission(
     submission: Path, result: Path, stop: Event, transcript: list[str], options: argparse.Namespace
-) -> tuple[Result, Result | None]:
+) -> tuple[Run, Run | None]:
     """Run a submission without faults and, if its nodes write, with slow nodes. Raises: NotGraded, OSError."""
     name = f"class-{hashlib.sha256(bytes(result.parent)).hexdigest()[:12]}"  # no other project here has this name
     remove_containers(name)  # an earlier check may have been killed, or may have failed to clean up
@@ -705,30 +453,16 @@ def check_submission(
     try:
         with open_copy(submission, name, stop, transcript) as project:
             calm = check_calm_run(project, result, options)
-            has_written = not calm.error and bool(project.read_output())
+            has_written = calm.row["reason"] != "failed-start" and bool(project.read_output())
         if not (options.pauses and has_written):
             return calm, None
         try:
             with open_copy(submission, name, stop, transcript) as second:
                 return calm, check_slow_run(second, result, options, has_other_services=bool(project.other_services))
         except (NotGraded, OSError) as error:
-            return calm, Result(NOT_GRADED, str(error))
+            return calm, Run.without_result(error)
     finally:
         remove_images(name)
-
-
-def write_feedback(result: Path, calm: Result, slow: Result | None) -> Row:
-    """Write feedback.txt, and return the cells of the table, with the `headline` for the console."""
-    verdict = combine_runs(calm, slow)
-    (result / "feedback.txt").write_text(format_feedback(verdict), "utf-8", errors="replace")
-    return {
-        "outcome": calm.outcome,
-        "messages": calm.messages,
-        "under_pauses": slow.outcome if slow else "",
-        "notes": format_notes(verdict),
-        "headline": verdict.outcome,
-        **{each.question.value: each.answer.value for each in verdict.answers},
-    }
 
 
 def check_student(submission: Path, result: Path, stop: Event, *, options: argparse.Namespace) -> Row:
@@ -739,7 +473,7 @@ def check_student(submission: Path, result: Path, stop: Event, *, options: argpa
     try:
         runs = check_submission(submission, result, stop, transcript, options)
     except (NotGraded, OSError) as error:
-        runs = Result(NOT_GRADED, str(error)), None
+        runs = Run.without_result(error), None
     (result / "transcript.txt").write_text(hide_copy_path("\n".join(transcript)), "utf-8", errors="replace")
     return write_feedback(result, *runs)
 
@@ -755,7 +489,7 @@ def main() -> int:
         type=int,
         default=20,
         metavar="SECONDS",
-        help="end a run that writes nothing for so long (%(default)s); the feedback shows where it hangs only from 15 on",
+        help="end a run that writes nothing for so long (%(default)s); a hang is recognized only from 15 on",
     )
     parser.add_argument(
         "--pauses", type=int, default=45, metavar="SECONDS", help="limit of the test with slow nodes, or 0 (%(default)s)"

@@ -93,12 +93,13 @@ def test_a_project_is_judged_by_its_own_run(tmp_path, submit):
     submit("al", "", step="RUN echo error $((6 * 7)) && exit 7")
     original = submit("Inês Sá/lab 3: votação", FIRST + END + SECOND + END, step="USER 1234")
     (tmp_path / "submissions/cy").mkdir()
-    code, table, feedback = check_class(tmp_path, "--messages", "2", "--pauses", "0")
-    assert table["outcome"] == {"Inês Sá": "order-not-tested", "al": "does-not-build", "cy": "not graded"}, feedback
+    code, table, feedback = check_class(tmp_path, "--messages", "2", "--pauses", "0", "--idle", "2")
+    assert table["outcome"] == {"Inês Sá": "PASS", "al": "FAIL", "cy": "not graded"}, feedback
+    assert table["reason"] == {"Inês Sá": "passed", "al": "failed-start", "cy": ""}
     assert table["messages"] == {"Inês Sá": "2", "al": "", "cy": ""}
     assert code == 1
     assert "error 42" in feedback
-    assert "No mistake found, and there are no rounds to sort." in feedback
+    assert "Every message, once? Yes: 2 messages, 1 from each of 2 clients, as expected." in feedback
     assert table["keeps_running"] == {"Inês Sá": "yes", "al": "no", "cy": ""}
     assert "error 42" in (tmp_path / "results/al/transcript.txt").read_text("utf-8")
     assert "output.txt passes" not in feedback
@@ -114,10 +115,11 @@ def test_no_project_disturbs_the_next(tmp_path, submit):
     submit("cy", FIRST + SECOND + END, answer=b"")
     submit("di", "", step="RUN echo typo >/node.py")
     submit("ed", FIRST + SECOND + END)
-    code, table, feedback = check_class(tmp_path, "--messages", "2", "--pauses", "2", "--idle", "10")
-    outcomes = {"al": "not-finished", "bo": "mistake", "cy": "no-mistake", "di": "does-not-start", "ed": "no-mistake"}
+    code, table, feedback = check_class(tmp_path, "--messages", "2", "--pauses", "2", "--idle", "16")
+    outcomes = {"al": "FAIL", "bo": "FAIL", "cy": "PASS", "di": "FAIL", "ed": "PASS"}
     assert table["outcome"] == outcomes, feedback
+    assert [table["reason"][student] for student in ("al", "bo", "di")] == ["hang", "broken-rule", "failed-start"], feedback
     assert [student for student, outcome in table["under_pauses"].items() if outcome] == ["al", "bo", "cy", "ed"], feedback
-    assert (table["under_pauses"]["cy"], table["under_pauses"]["ed"]) == ("not-tested", "not-tested"), feedback
+    assert (table["under_pauses"]["cy"], table["under_pauses"]["ed"]) == ("INCONCLUSIVE", "INCONCLUSIVE"), feedback
     assert "$ votesync chaos --kinds slow --seed 1" in (tmp_path / "results/ed/transcript.txt").read_text("utf-8")
     assert code == 0
