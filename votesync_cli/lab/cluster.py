@@ -4,7 +4,7 @@ with Cluster(nodes=5) as cluster:
     with cluster.load(clients=5, messages=200):
         cluster.kill("leader")
         cluster.start("all")
-    assert not cluster.verify().failed
+    assert cluster.verify().verdict == "PASS"
 """
 
 from __future__ import annotations
@@ -37,6 +37,7 @@ from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE
 from votesync_cli.cluster.project.project_files import HISTORY_DIR, chown_to_invoking_user
 from votesync_cli.cluster.project.spec import project_name
 from votesync_cli.commands.options import ClusterOptions
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import UsageError, VotesyncError
 from votesync_cli.evidence.reading.locate import find_evidence_source, open_vote_source
 from votesync_cli.evidence.votelog.stream import Selection
@@ -56,6 +57,7 @@ from votesync_cli.operations.rows import (
     build_status_row,
     sort_services,
 )
+from votesync_cli.operations.run_outcome import MissingFile
 from votesync_cli.operations.sending.lines import send_text
 from votesync_cli.operations.services import apply_action
 from votesync_cli.operations.up.steps import start_cluster
@@ -503,14 +505,18 @@ class Cluster:
         """Check the shared file against all evidence: the histories, the vote logs and the journals.
 
         Returns:
-            The verdict on each rule. A broken rule raises no error: it is listed in the report's `failed`.
+            What `votesync verify` prints. Its `verdict` is PASS, FAIL or INCONCLUSIVE, and its `conclusion` says why. Neither
+            a broken rule nor a missing file raises an error.
 
         Raises:
-            Inconclusive: The run has no file to check.
             OSError: The file cannot be read, for example because the cluster was never started.
         """
         with _OperationScope(self) as options:
-            return verify_run(options, find_evidence_source(options, None, needs_votes=False))
+            try:
+                return verify_run(options, find_evidence_source(options, None, needs_votes=False))
+            except MissingFile as error:
+                log_suppressed_error()
+                return error.report
 
     # --- helpers ---
 

@@ -4,8 +4,8 @@
         with votesync.load(clients=5, messages=100):
             votesync.kill("leader")
 
-A test fails if the shared file breaks a rule, whatever else it checks. pytest's report of a failure has the counterexample, the
-last votes and the location of the recorded run.
+A test fails if the result of `verify` is FAIL, whatever else it checks. pytest's report of a failure has the counterexample,
+the last votes and the location of the recorded run.
 
 pytest imports this module whenever it starts, so everything else is imported when a test needs it. For the same
 reason it uses nothing that old versions of pytest lack.
@@ -21,8 +21,6 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from votesync_cli.debug_log import log_suppressed_error
-
 if TYPE_CHECKING:
     from votesync_cli.lab.cluster import Cluster
     from votesync_cli.verify.verdict import Report
@@ -36,7 +34,7 @@ LAST_ROUNDS = 10
 _CLUSTER = "_votesync_cluster"
 _FAILED = "_votesync_failed"
 _TAKEN = "_votesync_taken"  # the cluster whose check has begun
-_UNVERIFIED = "_votesync_unverified"  # the cluster whose check has given no verdict
+_UNVERIFIED = "_votesync_unverified"  # the cluster whose check has given neither PASS nor FAIL
 _WARNINGS = "votesync_warnings"  # an attribute of a report, since those also arrive from the workers of xdist
 # A mock of the test can make the check raise any error, also that of `pytest.fail`, which is no Exception.
 _CHECK_ERRORS = Exception, pytest.fail.Exception
@@ -81,22 +79,19 @@ def votesync(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Iterator[None]:
-    """After a test function that passes: fail it if the shared file breaks a rule."""
+    """After a test function that passes: fail it if the result of `verify` is FAIL."""
     outcome = yield
     cluster = _take_unverified_cluster(pyfuncitem, outcome)
     if cluster is None:
         return
-    from votesync_cli.errors import Inconclusive, VotesyncError
+    from votesync_cli.errors import VotesyncError
 
     try:
         report = cluster.verify()
-    except Inconclusive:
-        log_suppressed_error()
-        return  # nothing was written
     except VotesyncError as error:
         _fail(outcome, error)
         return
-    _apply_verdict(pyfuncitem, outcome, report)
+    _apply_verdict(pyfuncitem, outcome, cluster, report)
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -112,14 +107,13 @@ def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
         return
     try:
         report = cluster.verify()
-        obstacle = _describe_deleted_output(cluster) if report.failed else ""
+        obstacle = _describe_deleted_output(cluster) if report.verdict == "FAIL" else ""
     except _CHECK_ERRORS as error:
         obstacle = _describe_error(error)
     if obstacle:
-        item.add_report_section("call", "votesync verify", f"Not verified: {obstacle}")
-        setattr(item, _UNVERIFIED, cluster)
+        _note_unverified(item, cluster, obstacle)
     else:
-        _apply_verdict(item, outcome, report)
+        _apply_verdict(item, outcome, cluster, report)
 
 
 def _take_unverified_cluster(item: pytest.Item, outcome: Any) -> Cluster | None:
@@ -150,12 +144,20 @@ def _describe_error(error: BaseException) -> str:
     return f"{error.message} {error.hint}" if isinstance(error, VotesyncError) else f"{type(error).__name__}: {error}"
 
 
-def _apply_verdict(item: pytest.Item, outcome: Any, report: Report) -> None:
-    """Fail a test if a rule is broken, and otherwise add the verdict to its report."""
-    if report.failed:
-        _fail(outcome, pytest.fail.Exception(report.sentence, pytrace=False))
+def _apply_verdict(item: pytest.Item, outcome: Any, cluster: Cluster, report: Report) -> None:
+    """Fail a test after FAIL, and otherwise add the result to its report. A test may leave its cluster broken on purpose."""
+    sentence = report.conclusion.sentence
+    if report.verdict == "FAIL":
+        _fail(outcome, pytest.fail.Exception(sentence, pytrace=False))
+    elif report.verdict == "PASS":
+        item.add_report_section("call", "votesync verify", f"{report.sentence}\n{sentence}")
     else:
-        item.add_report_section("call", "votesync verify", report.sentence)
+        _note_unverified(item, cluster, sentence)
+
+
+def _note_unverified(item: pytest.Item, cluster: Cluster, reason: str) -> None:
+    item.add_report_section("call", "votesync verify", f"Not verified: {reason}")
+    setattr(item, _UNVERIFIED, cluster)
 
 
 def _fail(outcome: Any, error: BaseException) -> None:
@@ -198,7 +200,7 @@ def _failure_sections(cluster: Cluster) -> Iterator[tuple[str, str]]:
 
     def render_verdict() -> str:
         report = cluster.verify()
-        return render_page_text([*report.counterexamples(votes=False), report.sentence])
+        return render_page_text([*report.counterexamples(votes=False), report.sentence, report.conclusion.sentence])
 
     sections: dict[str, Callable[[], str]] = {
         "verify": render_verdict,

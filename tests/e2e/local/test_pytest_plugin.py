@@ -89,6 +89,32 @@ def test_a_failure_tells_what_happened_to_the_cluster(tmp_path):
     assert len(kept) == 2, "the evidence of the failures, and of nothing else"
 
 
+LEFT_BROKEN = """
+import pytest
+
+pytestmark = pytest.mark.votesync(nodes=1)
+
+def test_kills_its_node(votesync):
+    votesync.send("hello")
+    votesync.kill("all")
+
+def test_has_no_file(votesync):
+    votesync.kill("all")
+    votesync.output.unlink(missing_ok=True)
+    report = votesync.verify()
+    assert (report.verdict, report.exit_code, report.conclusion.reason) == ("INCONCLUSIVE", 3, "cannot-write")
+"""
+
+
+def test_an_inconclusive_result_fails_no_test_and_is_named(tmp_path):
+    file = tmp_path / "test_broken.py"
+    file.write_text(LEFT_BROKEN)
+    report = run(file, tmp_path, "-rfP").stdout
+    assert "2 passed" in report, report
+    assert report.count("Not verified: INCONCLUSIVE: the cluster cannot write now") == 2
+    assert "votesync could not verify some tests of test_broken.py." in report
+
+
 TEST_CASE = """
 import unittest
 from unittest import mock
