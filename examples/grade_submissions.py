@@ -27,7 +27,7 @@ from votesync_cli.programs import end_process
 from votesync_cli.result import plural
 
 CLEANUP_SECONDS = 120  # for `grade` to remove its clusters and print its results after the time limit
-COLUMNS = ("student", "outcome", "runs", "runs_left", *PROMISES, "missing", "notes", "score")
+COLUMNS = ("student", "outcome", "reason", "runs", "runs_left", *PROMISES, "missing", "notes", "score")
 QUOTED_LINES = 5  # of the error message of `grade`
 STOPPED = "the grading was stopped before it had a result, for example by a limit on time or memory."
 SILENT_NODES_RULE = (
@@ -94,7 +94,7 @@ def read_rows(result: Path, exit_code: int) -> list[Row]:
         raise NotGraded(f"`votesync grade` was killed by signal {-exit_code}. Linux sends signal 9 if it runs out of memory.")
     whole_lines = (result / "grade.jsonl").read_bytes().split(b"\n")[:-1]
     rows = [json.loads(line) for line in whole_lines]
-    if not rows or "outcome" not in rows[-1]:
+    if not rows or "verdict" not in rows[-1]:
         last_lines = (result / "progress.txt").read_text("utf-8", errors="replace").splitlines()[-QUOTED_LINES:]
         raise NotGraded("\n".join([f"`votesync grade` exited with code {exit_code}.", *last_lines]))
     return rows
@@ -157,17 +157,20 @@ def format_report(rows: list[Row], verdict: str, required: list[str], arguments:
     return "\n".join([*lines, *format_breaches(summary), "", *summary["notes"], *repetition, ""])
 
 
-def decide_outcome(summary: Row, required_grades: list[str]) -> str:
-    """Return the outcome of `grade` as if there were only the required promises, each of which has to be kept."""
-    if not required_grades or summary["outcome"] in ("does not start", "breaks the contract"):
-        return str(summary["outcome"])
-    if "broken" in required_grades:
-        return "breaks a promise"
-    if summary["contract"]:
-        return "breaks the contract"
+def decide_outcome(summary: Row, required_grades: list[str]) -> tuple[str, str]:
+    """Return the result of `grade` and its reason as if there were only the required promises, which all have to be kept."""
+    if not required_grades or summary["reason"] == "failed-start":
+        return summary["verdict"], summary["reason"]
+    if "broken" in required_grades or summary["contract"]:
+        return "FAIL", "broken-rule"
     if summary["runs_left"]:
-        return "unfinished"
-    return "not exercised" if "not exercised" in required_grades else "passes"
+        return "INCONCLUSIVE", "stopped"
+    return ("INCONCLUSIVE", "no-evidence") if "not exercised" in required_grades else ("PASS", "passed")
+
+
+def describe_grades(summary: Row, required: list[str]) -> str:
+    """Return the last line of `grade`. Its result is about all promises, so it is left out if only some are required."""
+    return str(summary["sentence"].removeprefix(f"{summary['verdict']}: ") if required else summary["sentence"])
 
 
 def find_objection(summary: Row, required: list[str]) -> str:
@@ -282,7 +285,7 @@ def grade_copy(
         summary = rows[-1]
         if place.parts:
             summary["notes"].append(f"The program in the folder {place.as_posix()!r} was graded.")
-        breaches = summary["contract"] if summary["outcome"] == "does not start" else []
+        breaches = summary["contract"] if summary["reason"] == "failed-start" else []
         return [text for breach in breaches for text in (breach["what"], *(line["text"] for line in breach["lines"]))]
 
     run_program(submission, arguments[0], try_folder)
@@ -307,7 +310,8 @@ def write_reports(result: Path, rows: list[Row], arguments: list[str], required:
     """Score the lines that `grade` has printed, write report.txt and results.json, and return the cells of the table."""
     summary = rows[-1]
     grades = {row["promise"]: row["grade"] for row in rows if "means" in row}
-    outcome = decide_outcome(summary, [grades[promise] for promise in required])
+    outcome, reason = decide_outcome(summary, [grades[promise] for promise in required])
+    rows = [*rows[:-1], summary | {"sentence": describe_grades(summary, required)}]
     verdict = f"Outcome for the promises that the assignment requires: {outcome}." if required else ""
     no_score = explain_no_score(summary)
     objection = no_score or find_objection(summary, required)
@@ -321,6 +325,7 @@ def write_reports(result: Path, rows: list[Row], arguments: list[str], required:
     advice = "Raise --minutes." if no_score and "reached_minutes" in summary else ""
     return {
         "outcome": outcome,
+        "reason": reason,
         "runs": summary["runs"],
         "runs_left": summary["runs_left"],
         **grades,

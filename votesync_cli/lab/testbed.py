@@ -7,6 +7,7 @@ import os
 import random
 import socket
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from pathlib import Path, PurePosixPath
 from typing import Any
@@ -22,11 +23,16 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import LINKS_SERVICE, LOOPBACK, node_service_name
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault
+from votesync_cli.evidence.reading.evidence import NO_OVERRIDES, ROUND_END_WAIT_SECONDS
+from votesync_cli.evidence.reading.finders import open_run_evidence
+from votesync_cli.evidence.reading.locate import find_evidence_source
 from votesync_cli.evidence.runs.printed import read_printed_records
 from votesync_cli.evidence.votelog.activity import ActivityReader, PrintedLine
-from votesync_cli.lab.cluster import Cluster, Node
+from votesync_cli.lab.cluster import Cluster, Node, _OperationScope
 from votesync_cli.lab.work_dirs import copy_folder, link_surroundings
+from votesync_cli.operations.verification import DEFAULT_OPTIONS, check_run, conclude_run
 from votesync_cli.sections.reader import read_sections
+from votesync_cli.verify.verdict import Report
 
 _MAX_LINE = 1 << 20  # bytes
 _TAIL_BYTES = 4096
@@ -121,6 +127,14 @@ class TemporaryCluster(Cluster):
                     work_dir.symlink_to(copy)
                 else:
                     self.has_whole_copies = copy_folder(source, work_dir, _ORIGINAL)
+
+    def check_rules(self) -> Report:
+        """Return the report of `verify` with each rule as the file has it. `grade` judges an open round itself."""
+        with _OperationScope(self) as options:
+            subject = find_evidence_source(options, None, needs_votes=False)
+            with open_run_evidence(options, subject, NO_OVERRIDES, None, ROUND_END_WAIT_SECONDS) as found:
+                checked = check_run(found)
+            return replace(conclude_run(checked, DEFAULT_OPTIONS), verdicts=checked.report.verdicts)
 
     def close(self, *, keep: bool | None = None) -> None:
         """Remove the cluster, and whatever its nodes have left running."""

@@ -234,15 +234,16 @@ def test_a_node_behind_a_script_is_killed_and_starts_again(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("mistake", "outcome"),
+    ("mistake", "reason", "has_breach"),
     [
-        ("needs-five-nodes", "does not start"),
-        ("bare-ok", "breaks the contract"),
-        pytest.param("overwrites", "breaks a promise", marks=pytest.mark.long),
+        ("needs-five-nodes", "failed-start", True),
+        ("bare-ok", "broken-rule", True),
+        pytest.param("overwrites", "broken-rule", False, marks=pytest.mark.long),
     ],
 )
-def test_json_says_how_a_node_failed(tmp_path, mistake, outcome):
-    assert graded(tmp_path, faulty(mistake), "one-client", "--timeout", "3", code=1)[2]["outcome"] == outcome
+def test_json_says_how_a_node_failed(tmp_path, mistake, reason, has_breach):
+    total = graded(tmp_path, faulty(mistake), "one-client", "--timeout", "3", code=1)[2]
+    assert (total["verdict"], total["reason"], bool(total["contract"])) == ("FAIL", reason, has_breach)
 
 
 @pytest.mark.long
@@ -253,7 +254,7 @@ def test_the_finished_runs_are_reported_when_the_time_is_up(tmp_path):
         grading.send_signal(signal.SIGTERM)
         grading.send_signal(signal.SIGTERM)  # as `timeout` does
         *rows, total = map(json.loads, grading.stdout)
-    assert (grading.returncode, total["outcome"]) == (130, "unfinished")
+    assert (grading.returncode, total["verdict"], total["reason"]) == (130, "INCONCLUSIVE", "stopped")
     assert min(total["runs"], total["runs_left"]) > 0
     assert {row["grade"] for row in rows} == {"kept", "not exercised"}
     assert f"stopped with {total['runs_left']} runs left" in (tmp_path / "grade.xml").read_text("utf-8")

@@ -39,7 +39,7 @@ def test_a_correct_node_passes_every_scenario(tmp_path, style):
     done = votesync(tmp_path, "grade", f"python styled_raft.py none {style}", "--seed", "1", "--json", code=None)
     *rows, total = map(json.loads, done.stdout.splitlines())
     assert not (failures := [row for row in rows if "counterexample" in row]), json.dumps(failures, indent=1)
-    assert total["outcome"] == "passes"
+    assert total["verdict"] == "PASS"
     exercised = {row["scenario"] for row in rows if "scenario" in row and row["grade"] == "kept"}
     assert "resets" in exercised
     assert "old-messages" not in exercised or style in OVERTAKING_STYLES

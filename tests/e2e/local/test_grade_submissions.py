@@ -18,6 +18,8 @@ NUMBER = (int, float)
 RESULT_KEYS = {"score": NUMBER, "output": str, "output_format": str, "test_output_format": str, "tests": list}
 TEST_KEYS = {"score": NUMBER, "max_score": NUMBER, "status": str, "name": str, "output": str}
 
+SUMMARY = {"verdict": "PASS", "reason": "passed", "contract": [], "runs": 1, "runs_left": 0, "sentence": "", "notes": []}
+
 
 def read_scores(results):
     """Check the format, and return the score of each test."""
@@ -40,7 +42,7 @@ def test_each_student_gets_an_outcome_and_a_report(tmp_path):
     outcomes = {student: row["outcome"] for student, row in rows.items()}
     assert (done.returncode, outcomes) == (
         0,
-        {"Inês Sá": "passes", "_cy": "passes", "bo": "breaks a promise", "'=empty": "does not start"},
+        {"Inês Sá": "PASS", "_cy": "PASS", "bo": "FAIL", "'=empty": "FAIL"},
     )
     assert (rows["Inês Sá"]["minority"], rows["bo"]["minority"]) == ("kept", "broken")
     assert "Not with --scenario dead-node --seed 1" in (tmp_path / "results/bo/report.txt").read_text("utf-8")
@@ -57,7 +59,7 @@ def test_students_are_graded_at_once_by_the_required_promises(tmp_path):
     options = ["--scenario", "dead-node", "--seed", "1", "--timeout", "5", "--require", "one-writer,no-loss", "--jobs", "3"]
     _, rows = grade_folder(tmp_path, *options)
     assert [(name, row["outcome"], row["missing"]) for name, row in rows.items()] == [
-        ("al", "passes", ""),
+        ("al", "PASS", ""),
         ("bo", "not exercised", "one-writer"),
         ("cy", "not exercised", "one-writer"),
     ]
@@ -71,17 +73,24 @@ def test_students_are_graded_at_once_by_the_required_promises(tmp_path):
 @pytest.mark.parametrize(
     ("changes", "grade", "outcome", "scores"),
     [
-        ({}, "kept", "passes", [1, 1]),
-        ({}, "broken", "breaks a promise", [1, 0]),
-        ({}, "not exercised", "not exercised", [1, 0]),
-        ({"runs_left": 1}, "kept", "unfinished", [0, 0]),
-        ({"contract": [{"what": "wrong", "lines": []}]}, "kept", "breaks the contract", [0, 1]),
-        ({"outcome": "does not start", "contract": [{"what": "exited", "lines": []}]}, "broken", "does not start", [0, 0]),
+        ({}, "kept", ("PASS", "passed"), [1, 1]),
+        ({}, "broken", ("FAIL", "broken-rule"), [1, 0]),
+        ({}, "not exercised", ("INCONCLUSIVE", "no-evidence"), [1, 0]),
+        ({"runs_left": 1}, "kept", ("INCONCLUSIVE", "stopped"), [0, 0]),
+        ({"contract": [{"what": "wrong", "lines": []}]}, "kept", ("FAIL", "broken-rule"), [0, 1]),
+        ({"reason": "failed-start", "contract": [{"what": "exited", "lines": []}]}, "broken", ("FAIL", "failed-start"), [0, 0]),
     ],
 )
 def test_only_a_required_promise_that_is_kept_in_a_whole_grading_passes(changes, grade, outcome, scores):
     script = runpy.run_path(str(SCRIPT))
-    summary = {"outcome": "breaks a promise", "contract": [], "runs_left": 0, "sentence": "", "notes": []} | changes
+    summary = {
+        "verdict": "FAIL",
+        "reason": "broken-rule",
+        "contract": [],
+        "runs_left": 0,
+        "sentence": "",
+        "notes": [],
+    } | changes
     rows = [{"promise": "order", "means": "", "grade": grade}, {"promise": "minority", "means": "", "grade": "broken"}, summary]
     assert script["decide_outcome"](summary, [grade]) == outcome
     assert read_scores(script["build_gradescope_results"](rows, ["order"], "")) == scores
@@ -92,10 +101,10 @@ def test_only_a_required_promise_that_is_kept_in_a_whole_grading_passes(changes,
     [(["no-loss"], False, [1, 1]), (["no-loss"], True, [1, 0]), ([], True, [1, 1])],
 )
 def test_nodes_that_never_talk_get_no_point_for_a_required_promise(tmp_path, required, is_silent, scores):
-    summary = {"outcome": "passes", "contract": [], "runs": 1, "runs_left": 0, "sentence": "", "notes": [], "silent": is_silent}
+    summary = SUMMARY | {"silent": is_silent}
     rows = [{"promise": "no-loss", "means": "", "grade": "kept"}, summary]
     cells = runpy.run_path(str(SCRIPT))["write_reports"](tmp_path, rows, ["python node.py"], required)
-    assert (cells["outcome"], cells["no-loss"], cells["missing"], cells["score"]) == ("passes", "kept", "", sum(scores))
+    assert (cells["outcome"], cells["no-loss"], cells["missing"], cells["score"]) == ("PASS", "kept", "", sum(scores))
     results = json.loads((tmp_path / "results.json").read_bytes())
     assert read_scores(results) == scores
     for text in (tmp_path / "report.txt").read_text("utf-8"), results["output"], results["tests"][1]["output"]:
@@ -209,7 +218,7 @@ def test_a_mark_is_about_the_program_and_not_about_its_packing(tmp_path):
     (submit(tmp_path, "cy") / "run.sh").write_bytes(b"#!/bin/sh\nexit 1\n")
     _, rows = grade_folder(tmp_path, "--command", "./run.sh", "--scenario", "one-client", "--seed", "1")
     marks = [(row["outcome"], row["score"]) for row in rows.values()]
-    assert marks == [("passes", "5"), ("not graded", ""), ("does not start", "0")]
+    assert marks == [("PASS", "5"), ("not graded", ""), ("FAIL", "0")]
     assert "The submission has node.py." in rows["bo"]["notes"]
     for text in rows["al"]["notes"], (tmp_path / "results/al/report.txt").read_text("utf-8"):
         assert "the folder 'lab.zip-unpacked/src' was graded" in text
@@ -217,7 +226,7 @@ def test_a_mark_is_about_the_program_and_not_about_its_packing(tmp_path):
 
 @pytest.mark.parametrize("grade", ["kept", "broken"])
 def test_a_grading_that_reaches_the_time_limit_has_no_score_and_only_the_teacher_is_told_the_option(tmp_path, grade):
-    summary = {"outcome": "", "contract": [], "runs": 1, "runs_left": 21, "sentence": "", "notes": [], "reached_minutes": 15}
+    summary = SUMMARY | {"verdict": "INCONCLUSIVE", "reason": "stopped", "runs_left": 21, "reached_minutes": 15}
     rows = [{"promise": "no-loss", "means": "", "grade": grade}, summary]
     cells = runpy.run_path(str(SCRIPT))["write_reports"](tmp_path, rows, ["python node.py"], ["no-loss"])
     report = (tmp_path / "report.txt").read_text("utf-8")
@@ -229,7 +238,7 @@ def test_a_grading_that_reaches_the_time_limit_has_no_score_and_only_the_teacher
 
 
 def test_a_report_says_which_promises_count_and_how_to_repeat_the_grading(tmp_path):
-    summary = {"outcome": "", "contract": [], "runs": 1, "runs_left": 0, "sentence": "", "notes": [], "silent": False}
+    summary = SUMMARY | {"silent": False}
     rows = [
         {"promise": "order", "means": "Sorted", "grade": "broken"},
         {"promise": "no-loss", "means": "Whole", "grade": "kept"},

@@ -95,7 +95,7 @@ def test_a_coordinator_that_needs_no_message_for_its_own_client_gets_its_points(
 def test_a_file_lock_gets_only_the_point_for_the_contract_in_one_run(tmp_path):
     submit_row(tmp_path, "file-lock")
     row, report, _ = grade_one(tmp_path, *EXCLUSION, "--scenario", "all-at-once", "--seed", "1")
-    assert (row["outcome"], row["missing"], row["score"]) == ("not exercised", "one-writer", "1"), report
+    assert (row["outcome"], row["missing"], row["score"]) == ("INCONCLUSIVE", "one-writer", "1"), report
     assert "not by a file lock" in report
     assert "No promise earns a point, because the nodes never exchanged a message" in report
 
@@ -179,5 +179,5 @@ def test_a_submission_gets_the_score_of_its_row(tmp_path, name):
     submit_row(tmp_path, name)
     row, report, points = grade_one(tmp_path, *options)
     assert (row["runs_left"], sum(points) in scores) == ("0", True), report
-    assert (row["outcome"] == "passes") == all(points), report
+    assert (row["outcome"] == "PASS") == all(points), report
     assert ("No promise earns a point" in report) == (rank == NO_COORDINATION), report

@@ -1,4 +1,4 @@
-"""The score card: the grade of each promise over all runs, and the outcome. `card_output` shows it. No I/O."""
+"""The score card: the grade of each promise over all runs, and the result. `card_output` shows it. No I/O."""
 
 from __future__ import annotations
 
@@ -13,6 +13,8 @@ from votesync_cli.lab.grade.judge import TEXT_PROTOCOL_REASON, Grade, PromiseGra
 from votesync_cli.lab.grade.promises import MINORITY, NO_DUPLICATE, PROMISES, REPORT_ORDER
 from votesync_cli.lab.grade.scenarios import RAFT_BUGS, SCENARIOS, list_scenarios_testing
 from votesync_cli.lab.grade.setup import GradeSetup
+from votesync_cli.verify.answers import Code, Reply
+from votesync_cli.verify.conclusion import Result
 from votesync_cli.verify.findings import join_names
 
 CONTRACT = "contract"  # the name of the check that precedes the scenarios
@@ -241,28 +243,26 @@ class ScoreCard:
         return {reason: [name for name in reasons if reasons[name] == reason] for reason in reasons.values()}
 
     @property
-    def outcome(self) -> str:
-        """The result in a few words, for programs."""
+    def reason(self) -> Code:
+        """The code of what decides the result. A broken rule is a promise or the contract."""
         grades = {row.grade for row in self.rows}
         if not self.has_started:
-            return "does not start"
-        if Grade.BROKEN in grades and not self.is_unplayable:
-            return "breaks a promise"
-        if self.contract_breaches:
-            return "breaks the contract"
+            return Code.FAILED_START
+        if Grade.BROKEN in grades or self.contract_breaches:
+            return Code.BROKEN_RULE
         if self.runs_left:
-            return "unfinished"
-        return "passes" if Grade.KEPT in grades else "not exercised"
+            return Code.STOPPED
+        return Code.PASSED if Grade.KEPT in grades else Code.NO_EVIDENCE
+
+    @property
+    def result(self) -> Result:
+        """FAIL if something is broken, PASS if a whole grading has kept a promise, and otherwise INCONCLUSIVE."""
+        return {Reply.YES: Result.PASS, Reply.NO: Result.FAIL}.get(self.reason.reply, Result.INCONCLUSIVE)
 
     @property
     def exit_code(self) -> int:
-        """0: nothing is broken; 1: a promise or the contract is; 3: nothing was exercised; 130: it was stopped early."""
-        if self.runs_left:
-            return Interrupted.exit_code
-        grades = {row.grade for row in self.rows}
-        if Grade.BROKEN in grades or self.contract_breaches:
-            return 1
-        return 0 if Grade.KEPT in grades else 3
+        """That of the result, or 130 if the grading was stopped early."""
+        return Interrupted.exit_code if self.runs_left else self.result.exit_code
 
 
 def _describe_uncounted(played: ScenarioResult) -> str:

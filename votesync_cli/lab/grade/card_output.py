@@ -72,7 +72,10 @@ class CardOutput:
 
     @property
     def sentence(self) -> str:
-        """The result in one sentence."""
+        """The result and its reason in one sentence."""
+        return f"{self.card.result}: {self._describe_grades()}"
+
+    def _describe_grades(self) -> str:
         name = "votesync's own node" if self.card.setup.command is None else f"`{self.card.setup.command}`"
         if self.card.is_unplayable and self.card.breaches[0].suggests_deadlock:
             return f"{name} seems to deadlock on its first messages, so no scenario was played."
@@ -126,7 +129,8 @@ class CardOutput:
             "notes": self.card.all_notes,
             "silent": self.card.are_nodes_silent,
             "no_consensus": self.card.no_consensus or None,
-            "outcome": self.card.outcome,
+            "verdict": self.card.result.value,
+            "reason": self.card.reason.value,
             "runs": 0 if self.card.is_unplayable else len(self.card.played),
             "runs_left": self.card.runs_left,
             "exit_code": self.card.exit_code,

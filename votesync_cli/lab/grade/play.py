@@ -118,7 +118,7 @@ class TrialPlayer:
         self._trial_cluster.output.touch()  # if nothing was written, every acknowledged message counts as lost
         traffic = self._trial_cluster.read_traffic()
         messages = [message for client in self._clients.values() for message in client.messages]
-        report = self._trial_cluster.cluster.verify()
+        report = self._trial_cluster.cluster.check_rules()
         blocks = read_all_blocks(self._trial_cluster.output)
         printed = self._trial_cluster.read_sections()
         return Trial(

@@ -54,7 +54,7 @@ def test_the_page_shows_the_simplest_scenario_that_breaks_a_promise_and_how_to_r
     page = render_page_text(CardOutput(CARD).page)
     assert page.count("message 1 of client c0 is gone") == 1
     assert "votesync grade 'python my node.py' --scenario dead-node --seed 2" in page
-    assert page.splitlines()[-1] == "`python my node.py` keeps 1 promise and breaks 1; 9 not exercised (3 runs)."
+    assert page.splitlines()[-1] == "FAIL: `python my node.py` keeps 1 promise and breaks 1; 9 not exercised (3 runs)."
 
 
 def test_the_broken_safety_promises_come_first_and_an_overlap_before_its_damage():
@@ -151,7 +151,7 @@ def test_a_doubt_in_one_run_outweighs_the_runs_that_kept_the_promise():
     assert (row["grade"], row["reason"], run.outcome) == ("not exercised", "both sides wrote", "not exercised")
     assert card.all_notes == ["Not exercised: one-writer, because both sides wrote."]
     proven = replace(card, played=(*card.played, played("majority-cut", 1, one_writer=Grade.BROKEN)))
-    assert (proven.outcome, proven.all_notes) == ("breaks a promise", [])
+    assert (proven.result, proven.all_notes) == ("FAIL", [])
 
 
 def test_a_run_with_line_faults_is_only_a_note_in_a_full_grade():
@@ -160,7 +160,7 @@ def test_a_run_with_line_faults_is_only_a_note_in_a_full_grade():
     discounted = replace(lost, has_line_faults=True).discount_line_faults()
     card = ScoreCard(GradeSetup("node"), (played("twins", 1, no_loss=Grade.KEPT), discounted, replace(discounted, seed=3)))
     assert [row.promise for row in card.rows if row.grade is not Grade.NOT_EXERCISED] == [NO_LOSS]
-    assert (card.outcome, card.exit_code) == ("passes", 0)
+    assert (card.result, card.exit_code) == ("PASS", 0)
     (note,) = card.all_notes
     assert note.startswith("Not counted: loss breaks no-loss")
     assert note.endswith("--scenario loss --seed 2.")
@@ -168,11 +168,12 @@ def test_a_run_with_line_faults_is_only_a_note_in_a_full_grade():
 
 def test_an_unfinished_grading_never_looks_like_a_pass():
     card = ScoreCard(GradeSetup("node"), (played("restart", 1, no_loss=Grade.KEPT),), runs_left=2)
-    assert (card.outcome, card.exit_code, replace(card, runs_left=0).outcome) == ("unfinished", 130, "passes")
+    assert (card.result, card.reason, card.exit_code) == ("INCONCLUSIVE", "stopped", 130)
+    assert replace(card, runs_left=0).result == "PASS"
     assert (
         Xml.fromstring(CardOutput(card).to_junit()).find("*/*/failure").get("message") == "grading was stopped with 2 runs left"
     )
-    assert replace(CARD, runs_left=2).outcome == "breaks a promise"
+    assert replace(CARD, runs_left=2).result == "FAIL"
 
 
 def test_hints_name_only_options_of_grade():

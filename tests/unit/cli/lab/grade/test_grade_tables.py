@@ -219,20 +219,20 @@ BREACH = (FailureReport("breach"),)
 
 
 @pytest.mark.parametrize(
-    ("runs", "fields", "outcome", "exit_code"),
+    ("runs", "fields", "result", "reason", "exit_code"),
     [
-        pytest.param([play()], {}, "passes", 0, id="a correct node"),
-        pytest.param([play(Grade.NOT_EXERCISED)], {}, "not exercised", 3, id="no run shows anything"),
-        pytest.param([play(), play(Grade.BROKEN)], {}, "breaks a promise", 1, id="one of two runs breaks a promise"),
-        pytest.param([play(), play(breaches=BREACH)], {}, "breaks the contract", 1, id="one of two runs breaks the contract"),
+        pytest.param([play()], {}, "PASS", "passed", 0, id="a correct node"),
+        pytest.param([play(Grade.NOT_EXERCISED)], {}, "INCONCLUSIVE", "no-evidence", 3, id="no run shows anything"),
+        pytest.param([play(), play(Grade.BROKEN)], {}, "FAIL", "broken-rule", 1, id="one of two runs breaks a promise"),
+        pytest.param([play(), play(breaches=BREACH)], {}, "FAIL", "broken-rule", 1, id="one of two runs breaks the contract"),
         pytest.param(
-            [play(Grade.BROKEN, CONTRACT)], {"has_started": False}, "does not start", 1, id="the program does not start"
+            [play(Grade.BROKEN, CONTRACT)], {"has_started": False}, "FAIL", "failed-start", 1, id="the program does not start"
         ),
     ],
 )
-def test_the_worst_run_decides_the_outcome(runs, fields, outcome, exit_code):
+def test_the_worst_run_decides_the_result(runs, fields, result, reason, exit_code):
     card = ScoreCard(GradeSetup("node", protocol="text"), tuple(runs), **fields)
-    assert card.outcome == outcome
+    assert (card.result, card.reason) == (result, reason)
     assert card.exit_code == exit_code
 
 
