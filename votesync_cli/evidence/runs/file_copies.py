@@ -173,11 +173,13 @@ def keep_during_stop(project: ComposeProject) -> Iterator[None]:
 
     A node that is stopped within a rewrite leaves the file so. A stop goes on if no copy can be made, as on a full disk.
     """
+    if not project.declared_file:
+        yield
+        return
     file = project.output
     copy = None
-    if project.declared_file:
-        with store.warn_on_failure(f"no copy of {file.name} is kept"), delay_writers(file):
-            copy = _make_lasting_copy(project) if file_size(file) else None
+    with store.warn_on_failure(f"no copy of {file.name} is kept"), delay_writers(file):
+        copy = _make_lasting_copy(project) if file_size(file) else None
     yield  # if this fails, the engine may still go on with the stop, so the copy stays
     if copy:
         with store.warn_on_failure(f"{relative_to_cwd(copy)} stays"), delay_writers(file):
