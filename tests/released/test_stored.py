@@ -98,6 +98,8 @@ def test_a_stored_hand_written_project_goes_on(release, tmp_path):
     try:
         votesync(directory, "up", "--engine", "local", "--timeout", "180")
         votesync(directory, "send", "written by today's version")
+        if release != "adc70a9":  # its example has no clients
+            votesync(directory, "wait", "--timeout", "600")
         votesync(directory, "verify")
         assert _file(directory).startswith(before)
         assert b"written by today's version" in _file(directory)
@@ -171,10 +173,10 @@ def _follow_refusal_of_old_source(directory, empty):
 
 
 def test_a_recorded_run_still_names_its_failed_clients(tmp_path):
-    done = votesync(tmp_path, "verify", "--run", str(HERE / "f3243ea/failed-client-run.tar.gz"), "--json", code=1)
-    result = json.loads(done.stdout.splitlines()[-1])
+    words = "verify", "--run", str(HERE / "f3243ea/failed-client-run.tar.gz")
+    result = json.loads(votesync(tmp_path, *words, "--json", code=1).stdout.splitlines()[-1])
     assert (result["reason"], result["failed_clients"]) == ("crash", 5)
-    assert "This client gives up." in done.stderr
+    assert "This client gives up." in votesync(tmp_path, *words, code=1).stdout
 
 
 def _verdict(name):
