@@ -70,7 +70,7 @@ def _describe_end(facts: RunFacts) -> Finding:
         return on_run(Code.PASSED, "all nodes finished with exit code 0")
     if have_clients_finished:
         return on_run(Code.PASSED, f"{plural(len(state.finished_clients), 'client')} finished")
-    if has_all_messages(facts):
+    if is_known_to_be_whole(facts):
         return on_run(Code.PASSED, f"the nodes wrote {describe_count(facts)}, and nothing has crashed")
     if facts.file.has_own_format:
         return on_run(Code.NO_EVIDENCE, "nothing shows that the nodes are done")
