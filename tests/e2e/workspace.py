@@ -49,3 +49,7 @@ class Workspace:
         """Return the rows of a command with --json. `status` may exit with 1, as it does during an election."""
         done = self.cli(*words, "--json", code=None if words[0] == "status" else 0)
         return [json.loads(line) for line in done.stdout.splitlines()]
+
+    def result(self, *words, code=0):
+        """Return the last row of `verify --json`, and check the exit code."""
+        return json.loads(self.cli("verify", *words, "--json", code=code).stdout.splitlines()[-1])

@@ -543,9 +543,10 @@ def test_an_ordinary_user_catches_two_writers_and_a_killed_test_leaves_no_contai
     shutil.copy(ROOT / "tests/support/lone_writer.py", project.directory / "node.py")
     project.cli(*UP)
     nodes = list_container_ids(project)
-    said = project.cli("chaos", "--kinds", "slow", code=3).stdout
+    done = project.cli("chaos", "--kinds", "slow", "--json", code=None)
+    found = (done.returncode, json.loads(done.stdout.splitlines()[-1])["reason"])
     may_use_lease = ENGINE in {"rootless", "podman"}  # without systemd, their containers may have no control groups
-    assert "came to write too" in said or (may_use_lease and "opened the file for writing too" in said)
+    assert found == (1, "two-writers") or (may_use_lease and found == (3, "possible-two-writers")), done.stdout
     until(lambda: list_container_ids(project) == nodes, "the first helper is removed")
     with project.begin("chaos", "--kinds", "slow") as process:
         next(line for line in process.stderr if "hold a write" in line)

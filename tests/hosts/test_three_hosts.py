@@ -65,10 +65,11 @@ def test_a_project_of_this_machine_takes_its_messages_to_the_swarm(lab):
     assert "differs from the swarm's file" in printed.stderr
     lab.votesync("down")
     assert "No node of the swarm was reached" in lab.run("file").stderr
-    stale = lab.run("verify")
+    stale = lab.run("verify", code=3)
     assert "No node of the swarm was reached" in stale.stderr
     assert "may be stale" in stale.stdout.splitlines()[-1]
-    assert lab.rows("verify")[-1]["may_be_stale"] is True
+    verdict = json.loads(lab.votesync("verify", "--json", code=3).splitlines()[-1])
+    assert (verdict["reason"], verdict["may_be_stale"]) == ("stale-copy", True)
     assert "journals are on the swarm's hosts" in lab.fail("up", "--engine", "local")
     (lab.directory / ".votesync/data/cluster_sync_1/state").touch()  # 0.14.0 left one behind
     assert "journals are on the swarm's hosts" in lab.fail("up", "--engine", "local")

@@ -125,8 +125,7 @@ class Totals:
         verdict = str(last["verdict"])
         self.verdicts[verdict] += 1
         if verdict != "PASS":
-            reasons = *last.get("violations", ()), *last.get("inconclusive_reasons", ())
-            self.failed.append(f"seed {seed}: {verdict}: {'; '.join(reasons)}")
+            self.failed.append(f"seed {seed}: {last.get('sentence', verdict)}")
         self.kinds.update(row["fault"].split()[0] for row in rows if "fault" in row and not row["skipped"])
         for name in ("acked", "invoked", "faults", "skipped", "under_load", "leader_changes", "turns_taken_over", "restarts"):
             self.counts[name] += int(last.get(name, 0))

@@ -16,14 +16,15 @@ from tests.support.terminal import Terminal
 def test_a_run_passes_and_records_its_faults(make_cluster, seconds):
     cluster = make_cluster("chaos", 5)
     done = cluster.cli("chaos", "--engine", "local", "--seed", "11", "--for", f"{seconds}s")
-    assert done.stdout.splitlines()[-1].startswith("PASS: seed 11")
+    assert "\nPASS: the nodes recovered from " in done.stdout
+    assert "\nSeed 11, recorded in " in done.stdout
     (record,) = (cluster.directory / ".votesync" / "chaos").iterdir()
     planned = [json.loads(line) for line in (record / "schedule.jsonl").read_text().splitlines()]
     actions = [json.loads(line) for line in (record / "deeds.jsonl").read_text().splitlines()]
     assert sorted(action["step"] for action in actions) == [step["number"] for step in planned]
     assert "Seed 11: " in done.stderr
     verdict = json.loads((record / "verdict.jsonl").read_text().splitlines()[-1])
-    assert verdict["verdict"] == "PASS"
+    assert (verdict["verdict"], verdict["reason"]) == ("PASS", "passed")
     assert "leads term" not in done.stderr
     report = json.loads(cluster.cli("report", "--json").stdout)
     assert len(report["stretches"]) == verdict["faults"]
@@ -74,7 +75,7 @@ def test_a_lost_message_fails_the_run_with_a_timeline(make_cluster):
     assert "no-loss" in done.stdout
     assert "Timeline:" in done.stdout
     assert re.search(r"chaos +(kill|pause) node \d[^\n]* starts", done.stdout)
-    assert done.stdout.splitlines()[-1].startswith("FAIL: seed 2")
+    assert "\nFAIL: " in done.stdout.partition("\nSeed 2, recorded in ")[2]
 
 
 def test_without_load_the_verdict_is_inconclusive(make_cluster):
@@ -82,8 +83,8 @@ def test_without_load_the_verdict_is_inconclusive(make_cluster):
     cluster.up("--messages", "0", "--faults")
     done = cluster.cli("chaos", "--seed", "2", "--for", "3s", "--json", code=3)
     verdict = json.loads(done.stdout.splitlines()[-1])
-    assert verdict["verdict"] == "INCONCLUSIVE"
-    assert any("no client sent anything" in doubt for doubt in verdict["inconclusive_reasons"])
+    assert (verdict["verdict"], verdict["reason"]) == ("INCONCLUSIVE", "empty-file")
+    assert any("no client sent anything" in finding["text"] for finding in verdict["findings"])
 
 
 def test_a_dry_run_shows_the_schedule(tmp_path):
@@ -108,6 +109,6 @@ def test_no_file_of_a_packed_run_names_the_directory_of_the_project(make_cluster
         run("runs", "pack", "--force", "-o", "run.tar.gz")
         content = gzip.decompress((elsewhere / "run.tar.gz").read_bytes())
         assert b'"cause": "changed"' in content
-        assert b"INCONCLUSIVE: seed 1, recorded in" in content
+        assert b"Seed 1, recorded in" in content
         assert [line for line in content.splitlines() if bytes(elsewhere.parent) in line] == []
         run("verify", "--run", "latest", code=1)

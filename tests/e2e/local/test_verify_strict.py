@@ -19,6 +19,7 @@ def test_a_real_run_is_fully_checked_until_its_last_round_is_cut(make_cluster):
 
     cluster.cli("stop", "all")
     shutil.rmtree(cluster.directory / "shared_data" / "history")
+    assert cluster.result(code=3)["reason"] == "cannot-write"
     assert passes_all_but(*rules_needing(HISTORIES)) in cluster.cli("verify", "--strict", code=3).stdout
     data = cluster.output.read_bytes()
     cluster.output.write_bytes(data[: data.rindex(SEPARATOR, 0, -1) + len(SEPARATOR)])
