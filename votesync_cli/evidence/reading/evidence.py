@@ -21,7 +21,7 @@ from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.activity import measure_quiet_seconds
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, read_file_lines
-from votesync_cli.evidence.runs.verdicts import Row, RunVerdict, read_verdict
+from votesync_cli.evidence.runs.verdicts import RunVerdict, read_verdict
 from votesync_cli.result import shorten_path
 
 ROUND_END_WAIT_SECONDS = 2.0  # for a round to be fully written and logged; longer than an election
@@ -156,10 +156,6 @@ class RunEvidence:
         if self.has_recorded_services and not (self.run or self.directory):
             return read_verdict(self.file_history.checked_runs[-1].path)
         return self.read_verdict()
-
-    def read_chaos_verdict(self) -> Sequence[Row]:
-        """Return what `chaos` has found in that run."""
-        return self.read_verdict_of_services().chaos
 
     def history_lines(self) -> Iterator[Iterator[bytes]]:
         """Return the lines of each client's history."""

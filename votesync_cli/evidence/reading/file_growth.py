@@ -59,12 +59,15 @@ class FileGrowth:
         return self.sizes[bisect_right(self.times, moment) - 1]
 
     def has_ended_round(self, since: float) -> bool:
-        """Return whether a separator was written after this time. In a long file without any, each write counts as one."""
+        """Return whether a separator was written after this time.
+
+        In a file without rounds, each write counts as one. Such a file has no messages, or too many for a first round.
+        """
         if self.find_size(since) == self.sizes[-1]:
             return False
         with self.file.open("rb") as stream:
             start = stream.read(_ROUND_BYTES)
-            if SEPARATOR.rstrip() not in start and start.count(b"\n") > _ROUND_LINES:
+            if SEPARATOR.rstrip() not in start and (_MESSAGE_START not in start or start.count(b"\n") > _ROUND_LINES):
                 return True
             stream.seek(self.find_size(since))
             return SEPARATOR.rstrip() in stream.read()

@@ -91,8 +91,7 @@ def describe_run(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessa
     may_have_trouble = has_trouble or not (are_ours or files_in(run_evidence.history, "*.jsonl"))
     suspects = services if may_have_trouble else filter(has_finished, services)
     failures = find_failures(suspects, read_output, are_nodes_ours=are_ours)
-    # To stop the clients is the usual way to end a generated load, or a run of `chaos`.
-    if not run_evidence.node_kind.is_hand_written or (failures and run_evidence.read_chaos_verdict()):
+    if not run_evidence.node_kind.is_hand_written:  # to stop the clients is the usual way to end a generated load
         failures = [each for each in failures if each.service.role != "client" or each.error or has_crashed(each.service)]
     yield from describe_failures(failures, names)
     if are_ours:
