@@ -104,11 +104,13 @@ def _quote_round(file: Path, line: int) -> Quote:
 
 
 def advise_next_step(run: ChaosRun, facts: ChaosFacts, conclusion: Conclusion, options: str, *, is_fresh: bool) -> str:
-    """Return what follows the result. Unless that is a pass, it ends with the command that has these `options`."""
+    """Return what follows the result. Unless that is a pass, it ends with the command that tests more, or again."""
     if conclusion.result is Result.PASS:
         return f"That is no proof. Each run without --seed tries other {run.noun}s."
+    if conclusion.reason is Code.NO_EVIDENCE and not facts.delays_writes:  # the same faults would show no more
+        return _advise_test("Test with slow nodes instead:", "--kinds slow", keeps_file=bool(run.project.declared_file))
     sentences = []
-    if conclusion.reason in _HANGS:
+    if any(finding.code in _HANGS for finding in conclusion.findings):
         command = format_command("tail --no-follow" if facts.stops_clients or facts.has_started_nodes else "verify")
         sentences.append(f"{command} shows where the nodes have stopped.")
     if any(run.plan[each.number - 1].kind in ("kill", "stop") for each in run.injected):
@@ -119,7 +121,12 @@ def advise_next_step(run: ChaosRun, facts: ChaosFacts, conclusion: Conclusion, o
         sentences.append("With --fresh, the nodes start only after any download.")
     text = " ".join([*sentences, f"To repeat the same {run.noun}s:"])
     may_need_content = facts.delays_writes and run.project.declared_file and not run.growth.count_messages()
-    if is_fresh or not may_need_content:  # otherwise, --fresh would empty a file that the nodes may need
+    return _advise_test(text, options, keeps_file=bool(may_need_content) and not is_fresh, is_down=facts.has_started_nodes)
+
+
+def _advise_test(text: str, options: str, *, keeps_file: bool, is_down: bool = False) -> str:
+    """Return the text with the commands for a test from the start. --fresh would empty a file that the nodes may need."""
+    if not keeps_file:
         return format_next_step(text, format_fresh_chaos(options))
-    stop = [] if facts.has_started_nodes else [format_command_line("down")]
+    stop = [] if is_down else [format_command_line("down")]
     return format_next_step(text, *stop, format_command_line(f"chaos {options}"))

@@ -107,16 +107,20 @@ def _excuse_repetition(finding: Finding) -> Finding:
 def select_observations(conclusion: Conclusion, chaos: ChaosFacts) -> list[Finding]:
     """Return the findings of `chaos` that a later check of its run cannot find again.
 
-    If `chaos` has ended the run while it still wrote, only it knows how the run stood. Otherwise the run goes on.
+    If `chaos` has passed a run and ended it while it still wrote, only it knows how the run stood. A hang that rests on the
+    number of `--messages` is left to the number that a later check is given.
     """
     has_ended_run = chaos.ending == "writing" and (chaos.has_started_nodes or (chaos.stops_clients and chaos.has_clients))
+    has_passed_run = has_ended_run and conclusion.result is Result.PASS
+    is_short = any(finding.code is Code.MISSING_MESSAGES for finding in conclusion.findings)
+    codes = _SEEN_ONLY_BY_CHAOS if is_short else (*_SEEN_ONLY_BY_CHAOS, Code.HANG)
     observations = []
     for finding in conclusion.findings:
         if finding.question is Question.WRITERS:
             is_observed = finding.code is not Code.BROKEN_RULE
         else:
-            is_standing = has_ended_run and finding.answer is Reply.YES and finding.question in NEEDS_MESSAGES
-            is_observed = is_standing or finding.code in _SEEN_ONLY_BY_CHAOS or finding.text in chaos.failures
+            is_standing = has_passed_run and finding.answer is Reply.YES and finding.question in NEEDS_MESSAGES
+            is_observed = is_standing or finding.code in codes or finding.text in chaos.failures
         if is_observed:
             observations.append(finding)
     return observations

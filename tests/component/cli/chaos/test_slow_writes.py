@@ -115,18 +115,17 @@ def short_wait_for_turns(monkeypatch):
         monkeypatch.setattr(turn_gate, name, 0.1)
 
 
-def test_two_nodes_that_open_the_file_at_once_are_only_a_possible_mistake(tmp_path):
+def test_two_nodes_that_open_the_file_at_once_are_only_a_doubt(tmp_path):
     verdict = run_slow_test(tmp_path, "flock", code=3)[-1]
-    assert verdict["outcome"] == "possible-mistake"
-    assert "opened the file for writing too" in verdict["outcome_sentence"]
-    assert verdict["outcome_sentence"] in votesync(tmp_path, "verify", "--json").stdout, "`down` has kept the finding"
+    assert verdict["reason"] == "possible-two-writers"
+    assert "opened the file for writing too" in verdict["sentence"]
+    assert verdict["sentence"] in votesync(tmp_path, "verify", code=3).stdout, "`down` has kept the finding"
 
 
 def test_two_writers_come_with_what_both_had_printed_at_that_moment(tmp_path):
     verdict = run_slow_test(tmp_path, "flock", code=3)[-1]
     heading, *lines = verdict["violation"]
     assert heading == "The last steps of the two nodes were:"
-    assert verdict["explanation"][: len(lines) + 1] == verdict["violation"]
     for node in "01":
         *_, last = (line.partition(" s  ")[2] for line in lines if f"node {node} | prints" in line)
         assert last.rstrip("0123456789") == f"node {node} | prints: [bold]my `turn`\\x1b[2J "
@@ -136,7 +135,7 @@ def test_two_writers_come_with_what_both_had_printed_at_that_moment(tmp_path):
 def test_a_lock_passes_without_enter_lines_and_no_two_delays_overlap(tmp_path):
     *delays, verdict = run_slow_test(tmp_path, "lock", code=0)
     assert verdict["tested_writes"] == [delay["fault"] for delay in delays].count("slow one")
-    assert "The test used a lease, which sees no reads" in verdict["outcome_sentence"]
+    assert "The test used a lease, which sees no reads" in verdict["sentence"]
     times = [delay[key] for delay in delays for key in ("begun", "ended")]
     assert times == sorted(times)
 
@@ -145,9 +144,8 @@ def test_a_lock_passes_without_enter_lines_and_no_two_delays_overlap(tmp_path):
 def test_a_file_that_stays_open_gets_only_pauses(tmp_path):
     *delays, verdict = run_slow_test(tmp_path, "open file", code=3)
     assert {delay["fault"] for delay in delays} == {"pause one"}
-    assert verdict["heading"].startswith("The writes were not tested.")
-    assert verdict["explanation"][0] == verdict["facts"]["chaos"]["gaps"][0]
-    assert verdict["explanation"][0].endswith("let them open it for each write, and close it afterwards.")
+    assert verdict["reason"] == "no-evidence"
+    assert verdict["sentence"].endswith("let them open it for each write, and close it afterwards.")
 
 
 def test_a_project_that_is_down_is_tested_with_its_file_as_it_is_and_stopped_again(tmp_path):
@@ -161,7 +159,7 @@ def test_a_project_that_is_down_is_tested_with_its_file_as_it_is_and_stopped_aga
     finally:
         votesync(tmp_path, "down")
     assert "opened the file for writing too" in done.stdout
-    assert "  votesync chaos --kinds slow --for 600s --seed 1 --fresh --engine local\n" in done.stderr
+    assert "  votesync chaos --kinds slow --for 600s --seed 1 --fresh --engine local\n" in done.stdout
     assert (tmp_path / "shared_data/output.txt").read_text("utf-8").startswith(f"{old}Container")
 
 

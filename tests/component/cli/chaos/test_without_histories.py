@@ -2,14 +2,14 @@
 
 import contextlib
 import json
-import runpy
+import re
 import sys
 from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
 
-from tests.support.cli import ROOT, votesync
+from tests.support.cli import votesync
 from tests.support.printing_nodes import NODE, Nodes
 from tests.support.verify_builders import blocks, closed_round, file_of, good_rounds
 from votesync_cli.cluster.engines import selection
@@ -55,6 +55,9 @@ class Solution(Nodes):
     def judge(self, *words, code):
         return json.loads(self.run_chaos("--json", *words, code=code).splitlines()[-1])
 
+    def verify(self, *words, code):
+        return json.loads(votesync(self.project.directory, "verify", "--json", *words, code=code).stdout.splitlines()[-1])
+
 
 @pytest.fixture
 def solution(tmp_path, monkeypatch):
@@ -75,7 +78,7 @@ def start_solution(tmp_path, monkeypatch, compose):
 def test_a_pause_after_which_the_file_grows_is_passed(solution):
     solution.text = TEN_MESSAGES
     said = solution.run_chaos(is_terminal=True)
-    assert "No mistake found after 1 pause." in said.splitlines()
+    assert "\nPASS: the nodes still wrote after 1 pause;" in said
     assert "5 rounds are sorted by timestamp" in said
     assert solution.services["client0"].state == "exited"
 
@@ -86,92 +89,121 @@ ONE_CLIENT = file_of([rows[:1] for rows in ROUNDS])
 ONE_NAME = file_of([[(node, "me", time, f"at {time}") for node, _, time, _ in rows] for rows in ROUNDS])
 ONE_WRITER = file_of([[(0, "me", time + node, text) for node, _, time, text in rows] for rows in ROUNDS])
 FINISHED = {"client0": 0, "client1": 0}
-# The file before the pause, what is added after it, the exit codes of services, the outcome, and the exit code of chaos.
+# The file before the pause, what is added after it, the exit codes of services, the reason, and the exit code.
 RUNS = {
-    "the clients finish": (b"", COMPLETE, FINISHED, "no-mistake", 0),
-    "chaos stops the clients": (b"", COMPLETE, {}, "no-mistake", 0),
-    "the clients share a name": (b"", ONE_NAME, {}, "no-mistake", 0),
-    "one node writes for clients that share a name": (b"", ONE_WRITER, {}, "no-mistake", 0),
-    "a round is not sorted": (b"", TEN_MESSAGES + UNSORTED_ROUND, {}, "mistake", 1),
-    "a node crashes": (b"", COMPLETE, {"node0": 1}, "mistake", 1),
-    "a node drops its client's messages": (b"", ONE_CLIENT, FINISHED, "possible-mistake", 3),
-    "a round is lost": (b"", file_of(ROUNDS[:5] + ROUNDS[6:]), {}, "possible-mistake", 3),
-    "a deadlock within a round": (TEN_MESSAGES, OPEN_ROUND, {}, "not-finished", 1),
-    "one node hangs while the other writes": (
-        TEN_MESSAGES + file_of([ROUNDS[5][:1]]),
-        file_of([ROUNDS[6][:1]]),
-        {},
-        "not-finished",
-        3,
-    ),
-    "a format of its own": (b"", b"node 0 wrote a line\n" * 50, {}, "order-not-tested", 1),
-    "a lock prints nothing": (b"", file_of([[row] for rows in ROUNDS for row in rows]), {}, "order-not-tested", 3),
+    "the clients finish": (b"", COMPLETE, FINISHED, "passed", 0),
+    "chaos stops the clients": (b"", COMPLETE, {}, "passed", 0),
+    "a round is not sorted": (b"", TEN_MESSAGES + UNSORTED_ROUND, {}, "broken-rule", 1),
+    "a node crashes": (b"", COMPLETE, {"node0": 1}, "crash", 1),
+    "a node drops its client's messages": (b"", ONE_CLIENT, FINISHED, "possible-loss", 3),
+    "a round is lost": (b"", file_of(ROUNDS[:5] + ROUNDS[6:]), {}, "possible-loss", 3),
+    "a deadlock within a round": (TEN_MESSAGES, OPEN_ROUND, {}, "hang", 1),
+    "a format of its own": (b"", b"node 0 wrote a line\n" * 50, {}, "other-format", 1),
+    "a lock prints nothing": (b"", file_of([[row] for rows in ROUNDS for row in rows]), {}, "passed", 0),
 }
+TWO_CLIENTS = COMPOSE + "  client1: {image: a, x-votesync: {role: client}}\n"
 
 
 @pytest.mark.parametrize("run", RUNS.values(), ids=RUNS)
-def test_chaos_verify_report_and_the_row_of_a_class_agree(tmp_path, monkeypatch, run):
-    before, after, exits, outcome, code = run
-    solution = start_solution(tmp_path, monkeypatch, COMPOSE + "  client1: {image: a, x-votesync: {role: client}}\n")
+def test_chaos_verify_and_report_agree(tmp_path, monkeypatch, run):
+    before, after, exits, reason, code = run
+    solution = start_solution(tmp_path, monkeypatch, TWO_CLIENTS)
     solution.project.output.write_bytes(before)
     solution.text = before + after
     solution.exits = exits
-    judge_row = runpy.run_path(str(ROOT / "examples/check_projects.py"))["judge_row"]
-    chaos = solution.judge(code=code)
-    verify = json.loads(votesync(tmp_path, "verify", "--json", code=None).stdout.splitlines()[-1])
-    for row in chaos, verify:
-        assert row["outcome"] == outcome
-        assert judge_row(row, None).outcome == outcome
-    assert verify["outcome_sentence"] in solution.run("report")
-    assert (verify["verdict"] == "FAIL") == (code == 1), "a mistake that only chaos has seen fails verify too"
+    assert solution.judge(code=code)["reason"] == reason
+    verify = solution.verify(code=code)
+    assert verify["reason"] == reason
+    assert verify["sentence"] in solution.run("report")
+
+
+def test_a_client_that_chaos_saw_left_behind_does_not_pass_verify_by_exiting_with_0_at_its_stop(tmp_path, monkeypatch):
+    solution = start_solution(tmp_path, monkeypatch, TWO_CLIENTS)
+    before = TEN_MESSAGES + file_of([ROUNDS[5][:1]])
+    solution.project.output.write_bytes(before)
+    solution.text = before + file_of([ROUNDS[6][:1]])
+    assert "the file grew without a message of client 1" in solution.judge(code=3)["answers"][0]["evidence"]
+    assert solution.verify(code=3)["reason"] == "no-evidence"
+
+
+@pytest.mark.parametrize("text", [ONE_NAME, ONE_WRITER], ids=["two writers", "one writer"])
+def test_clients_that_share_a_name_are_sent_to_the_slow_test_which_counts_no_messages(tmp_path, monkeypatch, text):
+    solution = start_solution(tmp_path, monkeypatch, TWO_CLIENTS)
+    solution.text = text
+    result = solution.judge(code=3)
+    assert result["reason"] == "no-evidence"
+    assert result["next_step"].endswith("\n  votesync chaos --kinds slow --fresh")
 
 
 @pytest.mark.parametrize(
-    ("text", "names"),
+    ("text", "names", "count"),
     [
-        pytest.param(ONE_NAME, ["client0", "client1"], id="a shared name, or a dropped client"),
-        pytest.param(file_of(good_rounds(15, sessions=2)), ["alice", "bob", "carol"], id="a job, or a dropped client"),
+        pytest.param(ONE_NAME, ["client0", "client1"], 24, id="a shared name, or a dropped client"),
+        pytest.param(file_of(good_rounds(15, sessions=2)), ["alice", "bob", "carol"], 30, id="a job, or a dropped client"),
     ],
 )
-def test_a_finished_service_without_a_name_in_the_file_passes_chaos_but_verify_doubts_it(tmp_path, monkeypatch, text, names):
-    """The file does not tell which it is, so both commands keep the result of 0.16.0."""
+def test_a_finished_service_without_a_name_in_the_file_passes_only_with_the_count(tmp_path, monkeypatch, text, names, count):
     nodes = [f"  node{node}: {{build: ., volumes: [./shared_data:/shared]}}\n" for node in range(2)]
     clients = [f"  {name}: {{build: .}}\n" for name in names]
     solution = start_solution(tmp_path, monkeypatch, "".join(["services:\n", *nodes, *clients]))
     solution.text = text
     solution.exits = dict.fromkeys(names, 0)
-    assert f"the file has only {len(names) - 1} name" in "".join(solution.judge(code=0)["explanation"])
-    verify = json.loads(votesync(tmp_path, "verify", "--json").stdout.splitlines()[-1])
-    assert verify["outcome_sentence"].startswith(f"Possible mistake: {len(names)} clients finished, but the file has")
+    monkeypatch.setattr("votesync_cli.chaos.run.STALL_SECONDS", 0)
+    result = solution.judge("--drain", "24h", code=3)
+    assert f"the file has only {len(names) - 1} name" in result["sentence"]
+    assert result["next_step"].endswith(f"\n  votesync verify --messages {count}")
+    assert f"{len(names)} clients finished, but the file has" in solution.verify(code=3)["sentence"]
+    assert solution.verify("--messages", str(count), code=0)["reason"] == "passed"
 
 
 def test_what_chaos_saw_no_longer_counts_once_a_client_is_started_again(solution):
     solution.text = TEN_MESSAGES
-    ended_at = solution.judge(code=0)["facts"]["chaos"]["ended_at"]
-    solution.change("client0", state="running", exit_code=None, started_at=ended_at + 1)
-    assert '"outcome": "not-finished"' in solution.run("verify", "--json")
+    solution.judge(code=0)
+    solution.change("client0", state="running", exit_code=None, started_at=store.now().timestamp() + 1)
+    assert solution.verify(code=3)["reason"] == "still-running"
+
+
+def test_a_terminal_and_a_pipe_get_one_text(solution):
+    solution.text = TEN_MESSAGES + UNSORTED_ROUND
+    texts = []
+    for is_terminal in True, False:
+        solution.calls.clear()
+        solution.change("client0", state="running", exit_code=None)
+        solution.project.output.write_bytes(b"")
+        said = solution.run_chaos(is_terminal=is_terminal, code=1)
+        texts.append(re.sub(r"\d+\.\d+|\d+T\d+|\x1b\[[\d;]*m|\s", "", said))  # without times, colors and wrapping
+    assert texts[0] == texts[1]
+
+
+def test_a_short_file_is_not_watched_once_it_grows_again_and_a_later_crash_fails_verify(tmp_path, monkeypatch):
+    (tmp_path / ".env").write_text("VOTESYNC_OUTPUT=shared_data/output.txt\n", "utf-8")
+    solution = start_solution(tmp_path, monkeypatch, "services:\n" + NODE.format(0) + NODE.format(1))
+    solution.text = b"count 1\n"
+    assert solution.judge("--drain", "24h", code=3)["answers"][0]["evidence"] == "the nodes still wrote after 1 pause"
+    solution.exits = {"node0": 1}
+    assert solution.verify(code=1)["reason"] == "crash"
 
 
 def test_no_count_of_acknowledgements_is_printed(solution):
     solution.text = TEN_MESSAGES
-    assert solution.run_chaos().splitlines()[-2] == "10 messages written."
+    assert "10 messages written." in solution.run_chaos().splitlines()
 
 
 def test_the_round_that_is_being_written_at_the_end_is_no_mistake(solution):
     solution.text = TEN_MESSAGES + OPEN_ROUND
-    assert solution.judge(code=0)["outcome"] == "no-mistake"
+    assert solution.judge(code=0)["reason"] == "passed"
 
 
 def test_nodes_may_exit_after_their_last_round(solution):
     solution.text = TEN_MESSAGES
     solution.exits = {"node0": 0, "node1": 0, "client0": 0}
-    assert solution.judge(code=0)["outcome"] == "no-mistake"
+    assert solution.judge(code=0)["reason"] == "passed"
 
 
 def test_a_node_that_crashes_after_a_pause_fails(solution):
     solution.text = TEN_MESSAGES
     solution.exits = {"node0": 1}
-    assert solution.judge(code=1)["violations"] == ["node0 exited unexpectedly with exit code 1"]
+    assert solution.judge(code=1)["sentence"] == "FAIL: node0 exited unexpectedly with exit code 1."
 
 
 def test_a_crash_is_not_also_called_a_stall(solution):
@@ -181,44 +213,44 @@ def test_a_crash_is_not_also_called_a_stall(solution):
     assert solution.services["client0"].state == "running"
 
 
-def test_a_client_that_crashes_after_a_pause_is_no_pass(solution):
+def test_a_client_that_crashes_after_a_pause_fails(solution):
     solution.text = TEN_MESSAGES
     solution.exits = {"client0": 1}
-    assert solution.judge(code=3)["outcome"] == "possible-mistake"
+    assert solution.judge(code=1)["reason"] == "crash"
 
 
-def test_a_lock_without_enter_lines_is_no_pass(solution):
+def test_a_lock_without_enter_lines_passes_with_its_writers_and_its_order_untested(solution):
     solution.text = file_of(good_rounds(10, sessions=1))
-    assert solution.judge(code=3)["outcome"] == "order-not-tested"
+    answers = {each["question"]: each["answer"] for each in solution.judge(code=0)["answers"]}
+    assert answers["one_writer"] == answers["earliest_first"] == "not tested"
 
 
 def test_messages_from_before_the_run_are_no_load(solution):
     solution.project.output.write_bytes(file_of(good_rounds(2, sessions=2)))
     solution.text = TEN_MESSAGES
-    (doubt,) = solution.judge(code=3)["inconclusive_reasons"]
-    assert "got 6 messages written during this test, and a verdict needs 10." in doubt
+    assert "got 6 messages written during this test, and a verdict needs 10." in solution.judge(code=3)["sentence"]
 
 
 @pytest.mark.parametrize(
-    ("text", "exits", "outcome", "code"),
+    ("text", "exits", "reason", "code"),
     [
-        pytest.param(TEN_MESSAGES, {}, "no-mistake", 0, id="the nodes serve them again"),
-        pytest.param(OPEN_ROUND, {}, "not-tested", 3, id="the nodes hang within a round"),
-        pytest.param(b"", {"node0": 1}, "possible-mistake", 1, id="a node crashes"),
-        pytest.param(UNSORTED_ROUND, {}, "possible-mistake", 1, id="a round is unsorted, perhaps because of old votes"),
+        pytest.param(TEN_MESSAGES, {}, "passed", 0, id="the nodes serve them again"),
+        pytest.param(OPEN_ROUND, {}, "done-or-hangs", 3, id="the nodes hang within a round"),
+        pytest.param(b"", {"node0": 1}, "repeated-clients", 3, id="a node crashes"),
+        pytest.param(UNSORTED_ROUND, {}, "broken-rule", 1, id="a round is unsorted"),
     ],
 )
-def test_clients_that_had_finished_are_started_again_which_proves_no_mistake(solution, text, exits, outcome, code):
+def test_clients_that_had_finished_are_started_again_which_excuses_all_but_a_broken_rule(solution, text, exits, reason, code):
     solution.project.output.write_bytes(TEN_MESSAGES)
     solution.stop(solution.project, "client0")
     solution.text = TEN_MESSAGES + text
     solution.exits = exits
-    assert solution.judge(code=code)["outcome"] == outcome
+    assert solution.judge(code=code)["reason"] == reason
 
 
 def test_the_run_ends_early_once_the_clients_have_finished(solution):
     solution.pause = lambda project, _: solution.stop(project, "client0")
-    assert solution.judge("--for", "600s", code=3)["finished"] is True
+    assert solution.judge("--for", "600s", code=3)["reason"] == "empty-file"
 
 
 def test_a_pause_after_which_the_file_stays_as_it_is_is_not_passed(solution):
@@ -226,25 +258,20 @@ def test_a_pause_after_which_the_file_stays_as_it_is_is_not_passed(solution):
     solution.text = TEN_MESSAGES
     verdict = solution.judge(code=3)
     assert verdict["under_load"] == 0
-    assert "with 10 messages, although clients still ran" in verdict["inconclusive_reasons"][-1]
+    assert "with 10 messages, although clients still ran" in verdict["answers"][0]["evidence"]
 
 
-@pytest.mark.parametrize(("chaos", "is_compared"), [((), True), (("record",), False)], ids=["a calm run", "a run under faults"])
-def test_a_file_that_stops_is_compared_with_the_last_calm_run(solution, chaos, is_compared):
-    recorder.ensure_open_run(solution.project, solution.name)
-    earlier = store.current_run(solution.project)
-    store.write_run(replace(earlier, ended=store.now(), began_empty=True, messages=40, chaos=chaos))
-    recorder.ensure_open_run(solution.project, solution.name)
-    store.write_run(replace(store.current_run(solution.project), began_empty=True))
+def test_a_file_that_stops_short_of_the_expected_messages_fails(solution):
     solution.project.output.write_bytes(TEN_MESSAGES)
     solution.text = TEN_MESSAGES
-    assert ("The last run without faults wrote 40" in solution.judge(code=3)["outcome_sentence"]) is is_compared
+    assert solution.judge("--messages", "40", code=1)["reason"] == "hang"
+    assert solution.verify("--messages", "10", code=0)["reason"] == "passed", "a wrong number is not held against the run"
 
 
 def test_a_slow_test_that_comes_too_late_leaves_the_run_calm(solution):
     solution.project.output.write_bytes(TEN_MESSAGES)
     solution.stop(solution.project, "client0")
-    assert "had finished before the first delay" in solution.judge("--kinds", "slow", code=3)["outcome_sentence"]
+    assert "had finished before the first delay" in solution.judge("--kinds", "slow", code=3)["sentence"]
     assert store.current_run(solution.project).chaos == ()
 
 
@@ -253,7 +280,8 @@ def test_a_file_that_does_not_grow_is_not_said_to_stay_open(solution):
     solution.project.output.write_bytes(TEN_MESSAGES)
     solution.run_lease_holder = LocalEngine().run_lease_holder
     verdict = solution.judge("--kinds", "slow", code=3)
-    assert verdict["explanation"][0] == "Writes were not tested. The file did not grow during the test."
+    assert verdict["answers"][2]["evidence"].startswith("the file grew after only 0 of the 2 delays")
+    assert "open it for each write" not in json.dumps(verdict)
 
 
 def refuse_tracer(_project, _program):
@@ -267,15 +295,15 @@ def test_a_download_that_has_delayed_the_slow_test_is_named_with_its_remedy(solu
     solution.run_lease_holder = LocalEngine().run_lease_holder
     solution.containers = SimpleNamespace(has_image=lambda _: False, run_tracer=refuse_tracer)
     verdict = solution.judge("--kinds", "slow", "--for", "0.1s", code=3)
-    assert verdict["explanation"][0].startswith("Writes were not tested. The test began only after the download of")
-    assert "The test had to wait for the download of an image. Add --fresh" in verdict["outcome_sentence"]
+    assert verdict["reason"] == "too-little-load"
+    assert "The test had to wait for the download of an image. Add --fresh" in verdict["sentence"]
 
 
 def test_a_file_without_any_separator_is_tested_and_differs_only_in_its_format(solution):
     solution.text = file_of(good_rounds(30, sessions=1)).replace(b"#" * 56 + b"\n", b"")
     verdict = solution.judge(code=1)
-    assert verdict["heading"].startswith("The format differs, and this run could not test the order")
-    assert verdict["stalled"] is False
+    assert verdict["reason"] == "other-format"
+    assert verdict["answers"][0]["answer"] == "yes"
 
 
 def test_nodes_that_write_on_without_a_separator_are_not_called_stuck(solution):
@@ -287,15 +315,15 @@ def test_nodes_that_write_on_without_a_separator_are_not_called_stuck(solution):
         project.output.write_bytes(solution.text)
 
     solution.write_file = append_message
-    verdict = solution.judge("--drain", "5.5s", code=None)
-    assert verdict["stalled"] is False
+    verdict = solution.judge("--drain", "5.5s", code=3)
+    assert verdict["reason"] == "possible-hang"
     assert verdict["answers"][0]["evidence"] == "the file still grew, but no round ended after the last pause"
 
 
 def test_nodes_that_hang_within_a_round_fail(solution):
     solution.project.output.write_bytes(TEN_MESSAGES)
     solution.text = TEN_MESSAGES + OPEN_ROUND
-    assert solution.judge(code=1)["stalled"] is True
+    assert solution.judge(code=1)["reason"] == "hang"
 
 
 @pytest.mark.parametrize("is_terminal", [True, False])
@@ -310,26 +338,25 @@ def test_after_a_stall_the_clients_are_left_running(solution, is_terminal):
 def test_after_a_stall_the_next_step_is_verify(solution):
     solution.project.output.write_bytes(TEN_MESSAGES)
     solution.text = TEN_MESSAGES
-    assert "`votesync verify` shows where the nodes have stopped." in solution.judge(code=3)["explanation"]
+    assert "`votesync verify` shows where the nodes have stopped." in solution.judge(code=3)["next_step"]
 
 
 def test_nodes_that_run_older_code_after_a_failed_build_get_no_pass(solution):
     run = recorder.open_run(solution.project, solution.name, {}, recorder.RunStart(store.now(), 0))
     store.write_run(replace(run, has_failed_update=True))
     solution.text = TEN_MESSAGES
-    assert solution.judge(code=3)["inconclusive_reasons"][0].startswith("The last start failed before any new code ran")
+    assert solution.judge(code=1)["sentence"].startswith("FAIL: the last start failed before any new code ran")
 
 
 @pytest.mark.smoke
 def test_a_failure_shows_the_round_the_pause_the_reason_and_the_command(solution):
     solution.text = TEN_MESSAGES + UNSORTED_ROUND
-    lines = solution.judge(code=1)["explanation"]
+    lines = solution.run_chaos(code=1).splitlines()
     assert lines[1:3] == ["  26 | client 0 time: 2001 - message: 6", "  28 | client 1 time: 2000 - message: 6"]
     assert " s: pause node " in lines[3]
-    assert lines[-4:] == [
-        "Mistake found.",
-        "Any node may be slow at any time, and a correct program then only takes longer.",
-        "To repeat the same pauses:",
+    assert lines[-3].startswith("FAIL: ")
+    assert lines[-2:] == [
+        "Any node may be slow at any time, and a correct program then only takes longer. To repeat the same pauses:",
         "  votesync chaos --kinds pause --for 0.5s --seed 1 --fresh",
     ]
 
@@ -337,13 +364,13 @@ def test_a_failure_shows_the_round_the_pause_the_reason_and_the_command(solution
 def test_a_violation_from_before_the_run_is_blamed_on_no_pause(solution):
     solution.project.output.write_bytes(UNSORTED_ROUND)
     solution.text = UNSORTED_ROUND + TEN_MESSAGES
-    assert "That happened before the first pause." in solution.judge(code=1)["explanation"]
+    assert "That happened before the first pause." in solution.judge(code=1)["violation"]
 
 
 def test_a_failure_after_a_kill_suggests_slow_nodes(solution):
     solution.text = TEN_MESSAGES + UNSORTED_ROUND
     advice = "The assignment may not require surviving a node's death. To test only slow nodes, use --kinds slow."
-    assert advice in solution.judge("--kinds", "kill", code=1)["explanation"]
+    assert advice in solution.judge("--kinds", "kill", code=1)["next_step"]
 
 
 @pytest.mark.parametrize(
