@@ -1,13 +1,13 @@
-"""Measures how many runs of the wrong solutions `chaos --kinds slow` catches, and that it blames no correct one.
+"""Measures how many runs of the wrong solutions `chaos --kinds slow` catches, and that each correct one passes.
 
     python -m tests.solutions [--runs 3] [--jobs 2] [--messages 50] [--kinds pause | --calm] [NAME ...]
 
-It needs Docker with Compose. The seeds count from 1. The exit code is 1 if a correct solution is blamed, or if clearly
+It needs Docker with Compose. The seeds count from 1. The exit code is 1 if a correct solution does not reach PASS, at once
+or with the one command that its result prints. It is also 1 if the slow test of a wrong solution exits with 0, or if clearly
 fewer wrong runs are caught than docs/guides/chaos.md says.
 """
 
 import argparse
-import json
 import os
 import shutil
 import statistics
@@ -21,18 +21,19 @@ from typing import NamedTuple
 
 from tests.e2e.docker.docker_cluster import list_tags, remove_tags, wipe
 from tests.support.cli import python
+from tests.support.further_step import describe_results, run_check, take_further_step
 
 HERE = Path(__file__).parent
 MINIMUM = 0.65  # of the wrong runs
-BLAMES = ("mistake", "possible-mistake", "stuck")
 
 
 class Run(NamedTuple):
-    """`outcome` is that of votesync, or `stuck` if it says that the file stopped, and messages are missing."""
+    """The last result of a run. It `is_caught` if votesync has a failure or a doubt, or says that a short file has stopped."""
 
     solution: str
-    outcome: str
-    seconds: float  # from the start of the command to its exit
+    reason: str
+    is_caught: bool
+    seconds: float  # from the start of the first check to its exit
 
 
 def run_solution(solution, seed, messages, kinds, is_calm):
@@ -45,38 +46,33 @@ def run_solution(solution, seed, messages, kinds, is_calm):
         client.write_text(client.read_text("utf-8").replace("range(50)", f"range({messages})"), "utf-8")
         expected = messages * (directory / "docker-compose.yml").read_text("utf-8").count("client.py")
 
-        def votesync(words, code=None):
-            return python("-m", "votesync_cli", *words.split(), code=code, cwd=directory, timeout=900)
-
         try:
             if is_calm:
-                votesync("up --fresh --timeout 300", code=0)
-                votesync("wait --idle 10")
+                python("-m", "votesync_cli", "up", "--fresh", "--timeout", "300", cwd=directory, timeout=900)
+                python("-m", "votesync_cli", "wait", "--idle", "10", code=None, cwd=directory, timeout=900)
             began = time.monotonic()
-            done = votesync("verify --json" if is_calm else f"chaos --kinds {kinds} --seed {seed} --drain 15s --fresh --json")
+            words = "verify" if is_calm else f"chaos --kinds {kinds} --seed {seed} --drain 15s --fresh"
+            result = run_check(directory, words.split())[-1]
             seconds = time.monotonic() - began
+            results = take_further_step(directory, result) if solution.startswith("correct") else [result]
         finally:
             wipe(name)
             remove_tags(*list_tags(f"{name}*"))
-    assert done.stdout, done.stderr
-    verdict = json.loads(done.stdout.splitlines()[-1])
-    lines = [verdict["outcome_sentence"]] if is_calm else verdict["explanation"]
-    outcome = verdict["outcome"]
-    has_stopped = outcome == "not-finished" or verdict.get("stalled")
-    if outcome not in BLAMES and has_stopped and verdict["blocks" if is_calm else "messages"] < expected:
-        outcome = "stuck"
-    print("\n    ".join([f"{solution}, run {seed}: {outcome} after {seconds:.1f} s", *lines]), flush=True)
-    return Run(solution, outcome, seconds)
+    is_stuck = result["reason"] == "done-or-hangs" and result["blocks" if is_calm else "messages"] < expected
+    is_caught = is_stuck or any(each["answer"] in ("no", "probably not") for each in result["answers"])
+    reasons = ", then ".join(each["reason"] for each in results)
+    print(f"{solution}, run {seed}: {reasons} after {seconds:.1f} s\n{describe_results(results)}", flush=True)
+    return Run(solution, results[-1]["reason"], is_caught, seconds)
 
 
 def summarize_runs(runs, kind):
-    """Print the outcomes of the `wrong` or `correct` solutions. Return how many runs were blamed, and how many there are."""
-    outcomes = Counter(run.outcome for run in runs if run.solution.startswith(kind))
-    blamed = sum(outcomes[outcome] for outcome in BLAMES)
-    print(f"{blamed} of {outcomes.total()} runs of {kind} solutions were blamed: {dict(outcomes)}")
-    if seconds := [run.seconds for run in runs if run.solution.startswith(kind) and run.outcome in BLAMES]:
+    """Print the reasons of the `wrong` or `correct` solutions, and return their runs."""
+    runs = [run for run in runs if run.solution.startswith(kind)]
+    seconds = [run.seconds for run in runs if run.is_caught]
+    print(f"{len(seconds)} of {len(runs)} runs of {kind} solutions were blamed: {dict(Counter(run.reason for run in runs))}")
+    if seconds:
         print(f"Those took a median of {statistics.median(seconds):.1f} s.")
-    return blamed, outcomes.total()
+    return runs
 
 
 def main():
@@ -94,10 +90,14 @@ def main():
 
     with ThreadPoolExecutor(options.jobs) as pool:
         runs = [run for repeated in pool.map(repeat_solution, options.names) for run in repeated]
-    caught, wrong = summarize_runs(runs, "wrong")
-    summarize_runs(runs, "correct")
-    blamed = {(run.solution, run.outcome) for run in runs if run.solution.startswith("correct") and run.outcome in BLAMES}
-    return 1 if blamed or (caught < MINIMUM * wrong and options.kinds == "slow" and not options.calm) else 0
+    wrong = summarize_runs(runs, "wrong")
+    misjudged = [run for run in summarize_runs(runs, "correct") if run.is_caught or run.reason != "passed"]
+    has_caught_too_few = False
+    if options.kinds == "slow" and not options.calm:  # the others are only for comparison
+        misjudged += [run for run in wrong if run.reason == "passed"]
+        has_caught_too_few = sum(run.is_caught for run in wrong) < MINIMUM * len(wrong)
+    print(f"Misjudged: {', '.join(run.solution for run in misjudged) or 'none'}.")
+    return 1 if misjudged or has_caught_too_few else 0
 
 
 if __name__ == "__main__":

@@ -25,4 +25,6 @@ def test_a_partition_and_a_chaos_run(make_cluster):
     cluster.cli("fault", "heal")
     until(lambda: healthy(cluster) == {0, 1, 2}, "all are well")
     done = cluster.cli("chaos", "--seed", "5", "--for", "15s")
-    assert done.stdout.splitlines()[-1].startswith("PASS: seed 5")
+    seed, result, _ = done.stdout.splitlines()[-3:]
+    assert seed.startswith("Seed 5, recorded in")
+    assert result.startswith("PASS: the nodes recovered from")

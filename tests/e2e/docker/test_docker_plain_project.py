@@ -5,6 +5,7 @@ programs have the paths and names of their containers in their code, so it runs 
 for the shell. Its services count from 1, and it has no ports.
 """
 
+import json
 import re
 import shutil
 from typing import NamedTuple
@@ -15,6 +16,7 @@ from tests.support.cli import ROOT, votesync
 from tests.support.docker_assignment import UP, remove_images
 from tests.support.mistakes import NAME_ERROR
 from tests.support.waiting import until
+from votesync_cli.verify.answers import Code, Reply
 
 LONG = pytest.mark.long  # each case builds four images, and a file has to rest for 15 seconds before that is mentioned
 TURN = "place = order.index(ME)"
@@ -28,59 +30,70 @@ QUICK = "thread of a node", "wrong port", "shell: no lock"
 
 
 class Mistake(NamedTuple):
-    """An edit of a program, and the sentences and the exit code of `verify`. If the run `ends`, its clients are awaited."""
+    """An edit of a program, and the sentences and the reason of `verify`. If the run `ends`, its clients are awaited."""
 
     program: str
     old: str
     new: str
     said: tuple[str, ...]
-    code: int | None = 0  # None: the timestamps decide whether a round is left unfinished
+    reason: str  # with alternatives if the timestamps decide whether a round is left unfinished
     ends: bool = False
     more: tuple[str, str] = ("", "")  # a second edit
 
 
 MISTAKES = {
-    "node at its start": Mistake("sync.py", "def main():", "ME == 1 and typo\ndef main():", (f"_2 | {NAME_ERROR}",), 3),
+    "node at its start": Mistake("sync.py", "def main():", "ME == 1 and typo\ndef main():", (f"_2 | {NAME_ERROR}",), "crash"),
     "node later": Mistake(
         "sync.py",
         TURN,
         f"{TURN}; (ME, number) == (1, 2) and os._exit(7)",
         ("cluster_sync_2 has ended with exit code 7.",),
-        None,
+        "crash",
     ),
     "thread of a node": Mistake(
         "sync.py",
         TURN,
         f"{TURN}; (ME, number) == (1, 2) and typo",
         ("ended a thread or a task of cluster_sync_2", f"cluster_sync_2 | {NAME_ERROR}"),
-        None,
+        "traceback|hang",
     ),
-    "client at its start": Mistake("client.py", "def main():", "ME == 1 and typo\ndef main():", (f"_2 | {NAME_ERROR}",), 3),
-    "client later": Mistake("client.py", "randrange(", "randrange(typo if (ME, number) == (1, 2) else ", (NAME_ERROR,)),
-    "deadlock": Mistake("sync.py", "if place > 0:", "if place > 0 or number == 2:", (HAS_STOPPED, "PYTHONUNBUFFERED")),
+    "client at its start": Mistake(
+        "client.py", "def main():", "ME == 1 and typo\ndef main():", (f"_2 | {NAME_ERROR}",), "crash"
+    ),
+    "client later": Mistake(
+        "client.py", "randrange(", "randrange(typo if (ME, number) == (1, 2) else ", (NAME_ERROR,), "crash"
+    ),
+    "deadlock": Mistake(
+        "sync.py", "if place > 0:", "if place > 0 or number == 2:", (HAS_STOPPED, "PYTHONUNBUFFERED"), "done-or-hangs"
+    ),
     "wrong port": Mistake(
-        "sync.py", '}", CLUSTER_PORT)', '}", 7001)', (HAS_STOPPED, "cluster_sync_2 keep failing to connect"), 3
+        "sync.py", '}", CLUSTER_PORT)', '}", 7001)', (HAS_STOPPED, "cluster_sync_2 keep failing to connect"), "hang"
     ),
-    "no newline": Mistake("client.py", "{number}\\n", "{number}", (HAS_STOPPED, "none has tried to open one"), 3),
-    "overwritten file": Mistake("sync.py", 'open("a"', 'open("w"', ("has the number 3", "overwritten"), ends=True),
+    "no newline": Mistake("client.py", "{number}\\n", "{number}", (HAS_STOPPED, "none has tried to open one"), "hang"),
+    "overwritten file": Mistake(
+        "sync.py", 'open("a"', 'open("w"', ("has the number 3", "overwritten"), "possible-loss", ends=True
+    ),
     "lost message": Mistake(
         "sync.py",
         "write(message, is_last=",
         "number == 1 or write(message, is_last=",
         ("lacks 2 messages of client",),
+        "possible-loss",
         ends=True,
     ),
-    "wrong order": Mistake("sync.py", "range(COUNT))]", "range(COUNT))][::-1]", ("violates order",), 1, ends=True),
-    "short separator": Mistake("sync.py", '"#" * 56', '"#" * 40', ("a separator has 56 #",), 1, ends=True),
-    "twice": Mistake("sync.py", "file.write(f", "file.write((1 + (message[-1] == '1')) * f", (TWICE,), ends=True),
-    "no separator": Mistake("sync.py", "if is_last:", "if False:", NO_SEPARATOR, 1, ends=True),
-    "another name": Mistake("sync.py", "output.txt", "resultado.txt", OTHER_NAME, 3, ends=True),
+    "wrong order": Mistake("sync.py", "range(COUNT))]", "range(COUNT))][::-1]", ("violates order",), "broken-rule", ends=True),
+    "short separator": Mistake("sync.py", '"#" * 56', '"#" * 40', ("a separator has 56 #",), "other-format", ends=True),
+    "twice": Mistake(
+        "sync.py", "file.write(f", "file.write((1 + (message[-1] == '1')) * f", (TWICE,), "possible-loss", ends=True
+    ),
+    "no separator": Mistake("sync.py", "if is_last:", "if False:", NO_SEPARATOR, "other-format", ends=True),
+    "another name": Mistake("sync.py", "output.txt", "resultado.txt", OTHER_NAME, "empty-file", ends=True),
     "no lock": Mistake(
         "sync.py",
         'file.write(f"Container {ME} \\nMensagem: {message}\\n")',
         f'print(f"Container {{ME}} ", file=file, flush=True); {MEET}; file.write(f"Mensagem: {{message}}\\n")',
         ("Containers 0 and 1 wrote at the same time", "no mutual exclusion"),
-        1,
+        "broken-rule",
         ends=True,
         more=("if place > 0:", "if False:"),
     ),
@@ -89,24 +102,31 @@ MISTAKES = {
         '    echo "Mensagem',
         '    until [ "$(grep -c Container $FILE)" -ge 2 ]; do sleep 0.05; done\n    echo "Mensagem',
         ("Containers 1 and 2 wrote at the same time", "no mutual exclusion"),
-        1,
+        "broken-rule",
         ends=True,
         more=("flock 9 && ", ""),
     ),
-    "shell: twice": Mistake("sync.sh", WRITE, f"{WRITE} && [ $number = 1 ] && {WRITE}", (TWICE,), ends=True),
+    "shell: twice": Mistake("sync.sh", WRITE, f"{WRITE} && [ $number = 1 ] && {WRITE}", (TWICE,), "possible-loss", ends=True),
     "shell: three gaps": Mistake(
         "sync.sh",
         WRITE,
         f"case $MEU_ID$number in 21|23|26) ;; *) {WRITE};; esac",
         ("The file lacks 3 messages of client 2 (1, 3, 6).",),
+        "possible-loss",
         ends=True,
     ),
-    "shell: no separator": Mistake("sync.sh", 'echo "$SEPARATOR"', "true", NO_SEPARATOR, 1, ends=True),
-    "shell: another name": Mistake("sync.sh", "output.txt", "resultado.txt", OTHER_NAME, 3, ends=True),
+    "shell: no separator": Mistake("sync.sh", 'echo "$SEPARATOR"', "true", NO_SEPARATOR, "other-format", ends=True),
+    "shell: another name": Mistake("sync.sh", "output.txt", "resultado.txt", OTHER_NAME, "empty-file", ends=True),
     "shell: crash": Mistake(
-        "sync.sh", '    rm "', '    [ $MEU_ID$number = 22 ] && exit 7\n    rm "', ("sync2 has ended with exit code 7.",), None
+        "sync.sh",
+        '    rm "',
+        '    [ $MEU_ID$number = 22 ] && exit 7\n    rm "',
+        ("sync2 has ended with exit code 7.",),
+        "crash",
     ),
-    "file elsewhere": Mistake("sync.py", "/app/shared_data/", "/app/", ("mounted at /app/shared_data",), 3, ends=True),
+    "file elsewhere": Mistake(
+        "sync.py", "/app/shared_data/", "/app/", ("mounted at /app/shared_data",), "empty-file", ends=True
+    ),
 }
 
 
@@ -142,7 +162,10 @@ def test_the_mistake_is_named(project, name):
         run(project, "wait")
     else:
         until(lambda: mistake.said[0] in run(project, "verify", code=None), "verify names the mistake")
-    said = run(project, "verify", code=mistake.code)
+    done = votesync(project.directory, "verify", "--json", code=None, quotes_errors=True, **project.variables)
+    result = json.loads(done.stdout.splitlines()[-1])
+    assert result["reason"] in mistake.reason.split("|"), result["sentence"]
+    said = run(project, "verify", code=1 if Code(result["reason"]).reply is Reply.NO else 3)
     assert [sentence for sentence in mistake.said if sentence not in said] == [], said
     assert not re.search(r"votesync send|send --session|Session|journal|Nodes? \d", said), said
 

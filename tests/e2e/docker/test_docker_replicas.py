@@ -67,9 +67,9 @@ def test_verify_sees_the_restart_of_any_replica_also_after_down(make_cluster, ba
     (data / docker("inspect", "--format", "{{.Config.Hostname}}", last).strip()).touch()
     until(lambda: (data / "log").read_text("utf-8").count("started") == 3, "the last replica has started again")
 
-    def run(*words):
-        return votesync(cluster.directory, *words, quotes_errors=True, **cluster.variables).stdout
+    def run(*words, code):
+        return votesync(cluster.directory, *words, code=code, quotes_errors=True, **cluster.variables).stdout
 
-    assert "KeyError: 'no such account'" in run("verify")
-    run("down")
-    assert "KeyError: 'no such account'" in run("verify", "--run", "latest")
+    assert "KeyError: 'no such account'" in run("verify", code=3)
+    run("down", code=0)
+    assert "KeyError: 'no such account'" in run("verify", "--run", "latest", code=3)

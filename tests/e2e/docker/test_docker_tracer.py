@@ -178,7 +178,7 @@ def run_slow_test(directory, code):
 
 def test_a_bank_is_tested_with_its_balance_and_stopped_afterwards(make_project):
     directory = make_project(BANK, STYLE="correct")
-    assert run_slow_test(directory, 0)["outcome"] == "no-mistake"
+    assert run_slow_test(directory, 0)["reason"] == "passed"
     assert (directory / "data/value").read_text("utf-8") == "200"
     assert not docker("ps", "--all", "--quiet", "--filter", f"name={directory.name}-[ab]-").strip()
 
@@ -204,7 +204,7 @@ def test_nodes_that_rewrite_the_file_are_stopped_between_two_turns(make_project,
     assert "could not see the end of a turn" not in said
 
 
-def test_a_node_that_sets_the_file_up_and_waits_by_crashing_passes_and_its_error_is_named(make_project):
+def test_a_node_that_sets_the_file_up_and_waits_by_crashing_is_doubted_by_chaos_and_by_verify(make_project):
     start = "import os\nif not os.path.exists('/tmp/crashed'):\n"
     start += "    os.truncate('/data/value', 3); open('/tmp/crashed', 'w'); raise KeyError('key')\n"
     directory = make_project(start + BANK, STYLE="correct")
@@ -212,7 +212,10 @@ def test_a_node_that_sets_the_file_up_and_waits_by_crashing_passes_and_its_error
     for service in compose["services"].values():
         service["restart"] = "on-failure"
     (directory / "compose.yml").write_text(json.dumps(compose), "utf-8")
-    assert "started again by the `restart` policy (KeyError: 'key')" in run_slow_test(directory, 0)["outcome_sentence"]
+    result = run_slow_test(directory, 3)
+    assert result["reason"] == "restart"
+    assert "started again by the `restart` policy (KeyError: 'key')" in result["sentence"]
+    assert "(KeyError: 'key')" in votesync(directory, "verify", code=3).stdout
 
 
 @pytest.mark.parametrize(
@@ -239,7 +242,37 @@ def test_a_node_that_reads_the_file_which_fresh_has_emptied_may_need_its_old_con
 
 
 def test_a_bank_that_reads_before_its_lock_loses_an_update(make_project):
-    verdict = run_slow_test(make_project(BANK, STYLE="reads early"), 3)
-    assert verdict["outcome"] == "possible-mistake"
-    assert "an update seems lost" in verdict["outcome_sentence"]
+    verdict = run_slow_test(make_project(BANK, STYLE="reads early"), 1)
+    assert verdict["reason"] == "lost-update"
+    assert "an update seems lost" in verdict["sentence"]
     assert any("HELD by the test" in line for line in verdict["violation"])
+
+
+def test_two_traced_writers_fail_and_no_line_calls_that_unchecked(make_project):
+    program = (ROOT / "tests/support/rewriting_node.py").read_text("utf-8")
+    directory = make_project(program, STYLE="no lock", FILE="value", PORTS="")
+    for command in ["chaos", "--kinds", "slow", "--for", "600s"], ["verify"]:
+        done = votesync(directory, *command, code=1)
+        assert re.search(r"(?m)^FAIL: .*(came to write too|an update seems lost)", done.stdout)
+        assert "was not checked" not in done.stdout + done.stderr
+
+
+def test_nodes_that_stop_writing_and_stay_up_pass_only_with_the_number_that_the_result_prints(make_project):
+    """From outside, servers that have finished look like nodes that hang."""
+    directory = make_project(f"{BANK}time.sleep(9999)", STYLE="correct")
+    result = run_slow_test(directory, 3)
+    assert result["reason"] == "done-or-hangs"
+    assert result["next_step"] == "If that is all, run:\n  votesync verify --messages 10"
+    votesync(directory, "verify", code=3)
+    assert "PASS: " in votesync(directory, "verify", "--messages", "10").stdout
+    assert "12 were expected" in votesync(directory, "verify", "--messages", "12", code=1).stdout
+
+
+def test_a_node_that_dies_after_its_writes_fails_verify(make_project):
+    directory = make_project(WAITING_NODE)
+    votesync(directory, "up", "--no-wait")
+    (directory / "data/next").write_text("open('value', 'a').write('1'); {}['missing']", "utf-8")
+    (directory / "data/next").rename(directory / "data/do")
+    until(lambda: docker("ps", "--quiet", "--filter", "status=exited", "--filter", f"name={directory.name}[-_]a"), "a has died")
+    result = json.loads(votesync(directory, "verify", "--json", code=1).stdout.splitlines()[-1])
+    assert (result["reason"], result["sentence"]) == ("crash", "FAIL: a crashed.")
