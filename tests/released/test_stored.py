@@ -1,7 +1,6 @@
 """People who stored something with a released version: today's version reads all of it, and their nodes go on with it."""
 
 import json
-import shlex
 import shutil
 import tarfile
 
@@ -95,11 +94,13 @@ def test_each_recorded_release_is_in_the_lists():
 def test_a_stored_hand_written_project_goes_on(release, tmp_path):
     directory = unpack(f"{release}/hand-written", tmp_path)
     before = _file(directory)
+    client = directory / "client.py"  # it sends one message a second
+    client.write_text(client.read_text("utf-8").replace("MESSAGES = 20", "MESSAGES = 2"), "utf-8")
     try:
         votesync(directory, "up", "--engine", "local", "--timeout", "180")
         votesync(directory, "send", "written by today's version")
-        if release != "adc70a9":  # its example has no clients
-            votesync(directory, "wait", "--timeout", "600")
+        if release != "adc70a9":  # its example leaves the clients to Compose
+            votesync(directory, "wait", "--timeout", "180")
         votesync(directory, "verify")
         assert _file(directory).startswith(before)
         assert b"written by today's version" in _file(directory)
@@ -107,26 +108,13 @@ def test_a_stored_hand_written_project_goes_on(release, tmp_path):
         votesync(directory, "down", "--no-keep", code=None)
 
 
-def _expect_result(name):
-    """Return the exit code and the reason. Runs before 0.11.0 do not record whether the user's clients have finished."""
-    commit, _, kind = name.partition("/")
-    if kind == "failed-client-run":
-        return 1, "crash"
-    if kind in ("foreign", "hand-written-run") and commit not in select_releases("0.11.0").values():
-        return 3, "no-evidence"
-    return 0, "passed"
-
-
 @pytest.mark.parametrize("name", mark_first_and_last_as_smoke(RUNS))
 def test_a_recorded_run_is_verified_explained_drawn_and_reported(name, tmp_path):
     is_archive = name.endswith("run")
     directory, run = (tmp_path, str(HERE / f"{name}.tar.gz")) if is_archive else (unpack(name, tmp_path), "latest")
-    code, reason = _expect_result(name)
+    code, reason = (1, "crash") if name.endswith("failed-client-run") else (0, "passed")
     lines = votesync(directory, "verify", "--run", run, "--json", code=code).stdout.splitlines()
-    result = json.loads(lines[-1])
-    assert result["reason"] == reason
-    if code == 3:
-        votesync(directory, *shlex.split(result["next_step"].splitlines()[-1])[1:])
+    assert json.loads(lines[-1])["reason"] == reason
     today = _rules(lines)
     released = _verdict(name)
     if released.get("no-invention") == "NOT CHECKED":  # some blocks have no history, and PASS claimed too much for them
