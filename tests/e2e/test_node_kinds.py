@@ -132,7 +132,7 @@ def look_at_the_running_nodes(tour):
     assert ("enter" if tour.is_custom else "round") in tour.run("tail", "--no-follow").lower()
     assert "3 of 3 nodes healthy" in tour.run("top", "--once")
     assert "No node may write:" not in tour.run("who") or not tour.is_custom
-    assert "passes" in tour.run("verify")
+    assert "PASS: " in tour.run("verify")
     assert "node 1" in tour.run("timeline")
     assert "message: 1" in tour.run("explain", "1")
     assert "3 messages" in tour.run("report")
@@ -172,13 +172,15 @@ def break_the_nodes(tour):
     until(lambda: tour.cli("status", code=None).returncode == 0, "the nodes are healthy again")
     if tour.is_custom:
         assert "restart 1" in tour.run("replace", "1", code=2)
+        assert tour.result(code=3)["reason"] == "old-code", "a restart may have loaded other code"
+    tour.run("send", "after the restart")
 
 
 def stop_and_continue(tour):
     assert "The run was recorded" in tour.run("down")
     assert tour.states() == []
     assert "up" in tour.run("status", code=1)
-    assert "passes" in tour.run("verify", "--run", "latest")
+    assert "PASS: " in tour.run("verify", "--run", "latest")
     assert ("█" in tour.run("timeline", "--run", "latest").split("\n", 3)[-1]) or not tour.is_custom
     tour.run("report", "--run", "latest")
     tour.run("runs", "show", "latest")
@@ -190,7 +192,7 @@ def stop_and_continue(tour):
     assert tour.messages()[:3] == ["1", "2", "hello"]
     assert tour.messages()[-1] == "again"
     assert json.loads(tour.cli("bench", "--clients", "1", "--for", "0.5s", "--json").stdout)["acked"] > 0
-    assert "passes" in tour.run("verify")
+    assert "PASS: " in tour.run("verify")
     tour.run("down", "--volumes")
 
 

@@ -54,7 +54,7 @@ SILENT_COMMANDS = (
     ("ps", 0, 0),
     ("tail --no-follow", 0, 1),
     ("tail --no-follow --event round", 0, 1),
-    ("verify", 0, 0),
+    ("verify", 3, 3),  # these nodes have written none of the file
     ("file", 0, 0),
     ("access", 0, 1),
     ("explain 1", 3, 3),
@@ -98,7 +98,7 @@ ASKING_COMMANDS = (
 )
 WITHOUT_CLUSTER = (
     ("down", 0, 0),
-    ("verify", 3, 0),  # --fresh has moved the file
+    ("verify", 3, 3),  # --fresh has moved the file
     ("tail", 0, 1),
     ("up --fresh", 0, 2),
     ("down -v", 0, 0),

@@ -182,7 +182,7 @@ def test_the_example_of_the_assignment_runs_and_its_output_is_the_users(project)
     copy_quick_assignment(project.directory)
     project.compose("up", "--build", "--detach")
     project.cli("wait", "--timeout", "180")
-    assert "(10 blocks" in " ".join(project.cli("verify").stdout.split())
+    assert project.result()["blocks"] == 10
     project.assert_files_are_the_users()
 
 

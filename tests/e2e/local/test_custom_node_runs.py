@@ -119,9 +119,9 @@ def test_an_error_from_before_a_restart_is_not_named(student):
     student.cli("restart", "all")
     student.cli("send", "--node", "0", "second")
     student.cli("kill", "1")
-    running = student.cli("verify").stdout
+    running = student.cli("verify", code=3).stdout
     student.cli("down")
-    assert re.findall(r"KeyError: (\w+)", running + student.cli("verify").stdout) == ["new", "new"]
+    assert re.findall(r"KeyError: (\w+)", running + student.cli("verify", code=3).stdout) == ["new", "new"]
 
 
 def test_wait_names_a_node_that_has_crashed(student):

@@ -7,7 +7,7 @@ import pytest
 
 from tests.e2e.workspace import Workspace
 from tests.support.cli import ROOT, votesync
-from tests.support.rules import passes_all_but, rules_needing
+from tests.support.rules import rules_needing
 from tests.support.waiting import until
 from votesync_cli import Cluster
 from votesync_cli.errors import CommandFailed
@@ -72,9 +72,9 @@ def test_the_commands_work_as_far_as_the_nodes_tell(running):
     assert "fault injected: delay 1 ms" in run("timeline").stdout
     run("up")
     assert [row["state"] for row in Workspace(running).rows("ps") if row["role"] == "node"] == ["running"] * 3
-    checked = run("verify").stdout
-    assert "print no vote-log events" in checked
-    assert passes_all_but(*rules_needing(VOTES, JOURNALS)) in checked
+    result = Workspace(running).result()
+    assert "print no vote-log events" in " ".join(result["notes"])
+    assert result["not_checked"] == rules_needing(VOTES, JOURNALS)
     run("report", "--markdown", "report.md", "--html", "report.html")
     for name in "report.md", "report.html":
         report = (running / name).read_text("utf-8")

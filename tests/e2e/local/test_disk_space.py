@@ -47,7 +47,7 @@ def test_a_second_down_records_no_second_copy_of_the_file(project):
     first, second = sorted(project.directory.glob(".votesync/runs/2*"))
     assert (first / "output.txt").samefile(second / "output.txt")
     for run, blocks in ((first, 70), (second, 140)):
-        assert f"({blocks} blocks" in " ".join(project.cli("verify", "--run", run.name).stdout.split())
+        assert project.result("--run", run.name)["blocks"] == blocks
 
 
 @pytest.mark.long

@@ -72,6 +72,7 @@ def test_up_brings_back_every_acknowledged_message_after_a_power_cut(disk, optio
     cluster.cli("down")
     disk.cut_power()
     assert payments(cluster) == acknowledged
+    cluster.cli("down")  # after the cut, the nodes may be there again, as stopped ones
     cluster.cli("verify")
     cluster.cli("verify", "--run", "latest")
 
