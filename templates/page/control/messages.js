@@ -12,14 +12,21 @@ import { welcome } from "./welcome.js";
 /** @typedef {{ text: string, node: number | null }} Draft */
 /** @typedef {Draft & { id: string, state: string, round: number | null, reason: string }} PageMessage */
 
+const STORAGE_KEY = "votesync-messages";
+
+/** @returns {string[]} the ids that this tab had in `own` before it was reloaded */
+function readOwnIds() {
+  return data.live ? JSON.parse(sessionStorage.getItem(STORAGE_KEY) ?? "[]") : [];
+}
+
 export const messages = {
   /** @type {PageMessage[]} */
   all: [],
   /**
-   * This tab's messages whose outcome it has not shown yet, by id.
+   * This tab's messages by id, until they are shown as written or their outcome is closed. They outlast a reload.
    * @type {Map<string, AwaitedEffect | null>}
    */
-  own: new Map(),
+  own: new Map(readOwnIds().map((id) => [id, null])),
   /**
    * Those to which the server has not answered yet.
    * @type {Draft[]}
@@ -30,21 +37,16 @@ export const messages = {
    * @type {{ round: number, text: string } | null}
    */
   lastWritten: null,
-  /**
-   * The ids of this tab's messages that were not confirmed, until their outcome is closed.
-   * @type {Set<string>}
-   */
-  unconfirmedIds: new Set(),
 
   /** The messages whose outcome this tab shows. Other viewers do not see it. */
   get unconfirmed() {
-    return this.all.filter(({ id }) => this.unconfirmedIds.has(id));
+    return this.all.filter(({ id, reason }) => reason && this.own.has(id));
   },
 
   /** @param {string} id */
   dismiss(id) {
-    this.unconfirmedIds.delete(id);
-    player.requestFrame();
+    this.own.delete(id);
+    this.update(this.all);
   },
 
   /** @returns {Draft[]} */
@@ -75,14 +77,16 @@ export const messages = {
   /** @param {PageMessage[]} all */
   update(all) {
     this.all = all;
-    for (const { id, state, round, text } of all) {
+    for (const { id, state, round, text, reason } of all) {
       if (state === "waiting" || !this.own.has(id)) continue;
       player.stopAwaiting(this.own.get(id) ?? null);
+      this.own.set(id, null);
+      if (state !== "written" || reason) continue;
       this.own.delete(id);
-      if (state !== "written") this.unconfirmedIds.add(id);
-      else if (round) this.showWritten(round, text);
-      else notice.show(`“${text}” is written.`, 8000);
+      if (round && !data.isCustom) this.showWritten(round, text);
+      else notice.show(`“${text}” is written.`, 8000); // what a custom node calls a round is not known to the page
     }
+    sessionStorage.setItem(STORAGE_KEY, JSON.stringify([...this.own.keys()]));
     player.requestFrame();
   },
 
@@ -92,7 +96,6 @@ export const messages = {
    * @param {string} text
    */
   showWritten(round, text) {
-    if (data.isCustom) return; // what such a node calls a round is not known to the page
     this.lastWritten = { round, text };
     const isPresenterPaused = presenter.isFollowed && presenter.view && !presenter.view.playing;
     if (isPresenterPaused) {

@@ -130,6 +130,7 @@ export function describeWaitingMessage(id, snapshot) {
  */
 export function labelNode(id, snapshot) {
   const node = snapshot.nodes[id];
+  if (node.hasFinished) return "finished";
   if (node.process !== "running") return PROCESS_LABELS[node.process];
   if (node.role === "follower" && snapshot.voters.length && !snapshot.voters.includes(id)) return "joining";
   if (data.isCustom && snapshot.writers.includes(id)) return "critical section";

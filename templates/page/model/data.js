@@ -83,6 +83,7 @@
 /**
  * @typedef {object} NodeFrame
  * @property {"running" | "paused" | "down" | "unknown"} process
+ * @property {boolean} hasFinished it is down because it has done its work
  * @property {string | null} role
  * @property {boolean} isPreCandidate
  * @property {number | null} term
@@ -139,6 +140,7 @@
  * @typedef {object} Verdict
  * @property {string} verdict
  * @property {string} text
+ * @property {string} nextStep a sentence, followed by commands on indented lines
  * @property {string} before the last verdict, if it is out of date
  * @property {{ status: string, rule: string, text: string }[]} rules
  * @property {{ source: string, text: string }[]} quotes
@@ -435,13 +437,17 @@ export function decodeUpdate(content) {
 }
 
 /**
- * @param {{ verdict: string, text: string, before?: string, rules: string[][], quotes?: string[][], answers?: string[][] }} content
+ * @param {{
+ *   verdict: string, text: string, nextStep?: string, before?: string,
+ *   rules: string[][], quotes?: string[][], answers?: string[][],
+ * }} content
  * @returns {Verdict}
  */
-export function decodeVerdict({ verdict, text, before = "", rules, quotes = [], answers = [] }) {
+export function decodeVerdict({ verdict, text, nextStep = "", before = "", rules, quotes = [], answers = [] }) {
   return {
     verdict,
     text,
+    nextStep,
     before,
     rules: rules.map(([status, rule, detail]) => ({ status, rule, text: detail })),
     quotes: quotes.map(([source, quote]) => ({ source, text: quote })),

@@ -15,6 +15,7 @@ const MAX_POINTS = 100000; // a page that stays open for days forgets the older 
 /** @type {NodeFrame} */
 const UNKNOWN_NODE = {
   process: "unknown",
+  hasFinished: false,
   role: null,
   isPreCandidate: false,
   term: null,

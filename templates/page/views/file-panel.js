@@ -16,7 +16,7 @@ import { $, createButton, createElement, moveFocusByKey, setText } from "./dom.j
 /** @import { Line, Round, Scene } from "../model/data.js" */
 
 const ENTRY_HEIGHT = 28; // pixels
-const MAX_CUSTOM_LINES = 500; // to scroll through
+const MAX_LINES = 500; // to scroll through
 
 /**
  * Return how many messages of a round are in the file after some turns. A turn writes consecutive messages of one node.
@@ -116,6 +116,7 @@ export const filePanel = {
   wasViolation: false,
   hasOwnLines: false,
   path: data.path || $("path").textContent,
+  isScrolledBack: false, // by the viewer. Only then does the list have many more rows than fit
   automaticTop: 0, // where the page itself has scrolled to
 
   setUp() {
@@ -129,6 +130,7 @@ export const filePanel = {
       player.requestFrame();
     }).observe(this.element);
     this.element.addEventListener("keydown", (event) => this.onKeyDown(event));
+    this.element.addEventListener("scroll", () => this.onScroll());
   },
 
   /**
@@ -147,14 +149,25 @@ export const filePanel = {
     this.drawnLines = "";
   },
 
+  onScroll() {
+    const { scrollHeight, clientHeight, scrollTop } = this.element;
+    if (scrollTop === this.automaticTop) return;
+    this.isScrolledBack = scrollHeight - clientHeight - scrollTop >= 2;
+    player.requestFrame();
+  },
+
+  /** Return the lines that are not above the visible part of the list. */
+  listEntriesFromTop() {
+    const { top } = this.element.getBoundingClientRect();
+    return [...this.element.querySelectorAll("button")].filter((entry) => entry.getBoundingClientRect().top >= top);
+  },
+
   /**
    * The list is one stop for Tab. Up and Down choose a line, and pause, so that it stays on the screen.
    * @param {KeyboardEvent} event
    */
   onKeyDown(event) {
-    const { top } = this.element.getBoundingClientRect();
-    const visible = [...this.element.querySelectorAll("button")].filter((entry) => entry.getBoundingClientRect().top >= top);
-    moveFocusByKey(event, visible);
+    moveFocusByKey(event, this.listEntriesFromTop());
     if (!event.defaultPrevented) return;
     takeControl();
     player.setPlaying(false);
@@ -170,7 +183,7 @@ export const filePanel = {
     const isPlayed = ms < animation.length || !player.roundFilter;
     const lastIndex = scene.kind === "round" ? run.rounds.indexOf(scene) : indexAfter(run.rounds, scene.start) - 1;
     const position = [scene.kind, scene.start, writtenTurns, isPlayed];
-    const key = [...position, messages.lastWritten?.round, message?.line.text, this.height].join();
+    const key = [...position, messages.lastWritten?.round, message?.line.text, this.height, this.isScrolledBack].join();
     if (key === this.drawnKey && run.scenes === this.drawnScenes) return;
     this.drawnKey = key;
     this.drawnScenes = run.scenes;
@@ -183,7 +196,8 @@ export const filePanel = {
     const markedIndex = message ? run.rounds.indexOf(message.round) : -1;
     const isPinned = markedIndex >= 0 && markedIndex <= lastIndex && !(isPlayed && message?.round === scene);
     const rows = [];
-    const maxRows = 2 * Math.max(3, this.height / ENTRY_HEIGHT); // twice as many as fit, since separators are lower
+    // Separators are lower than lines, and something has to be left to scroll to.
+    const maxRows = this.isScrolledBack ? 2 * MAX_LINES : 3 * Math.max(3, this.height / ENTRY_HEIGHT);
     for (let index = isPinned ? markedIndex : lastIndex; index >= 0 && rows.length < maxRows; index--) {
       const isCurrent = run.rounds[index] === scene && isPlayed;
       rows.unshift(...this.createRows(index, isCurrent ? writtenTurns : null, message?.line));
@@ -193,7 +207,22 @@ export const filePanel = {
       rows.length = rows.findIndex((row) => row.classList.contains("marked")) + 1;
       if (lastLine !== message?.line) rows.push(createElement("p", "⋯ later messages"));
     }
+    this.replaceRowsInPlace(rows);
+  },
+
+  /**
+   * Replace the rows, and show their end. If the viewer has scrolled back to a line that is still there, it stays in its place.
+   * @param {HTMLElement[]} rows
+   */
+  replaceRowsInPlace(rows) {
+    const { element } = this;
+    const first = this.isScrolledBack ? this.listEntriesFromTop()[0] : undefined;
+    const top = first?.getBoundingClientRect().top ?? 0;
     this.replaceRows(rows);
+    const same = first && rows.find((row) => row.dataset.entry === first.dataset.entry);
+    element.scrollTop = same ? element.scrollTop + same.getBoundingClientRect().top - top : element.scrollHeight;
+    this.automaticTop = element.scrollTop;
+    this.isScrolledBack = Boolean(same);
   },
 
   /**
@@ -204,7 +233,7 @@ export const filePanel = {
   drawCustomFile(scene, count) {
     const { element } = this;
     const isViolation = scene.kind === "violation";
-    const written = listWrittenLines(scene, count, MAX_CUSTOM_LINES);
+    const written = listWrittenLines(scene, count, MAX_LINES);
     const key = [isViolation, written.length, written.at(-1)?.line.number, this.height].join();
     if (key === this.drawnLines) return;
     this.drawnLines = key;

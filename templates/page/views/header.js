@@ -131,7 +131,9 @@ export function showShareButton({ address, size, path }) {
 function describeConnection(picture) {
   if (server.connectionProblem) return { className: "lost", text: server.connectionProblem };
   if (server.problem) return { className: "lost", text: "no contact" };
-  if (run.presentState().isDown) return { className: "lost", text: "cluster down" };
+  const { isDown, members, nodes } = run.presentState();
+  if (isDown && members.every((id) => nodes[id].hasFinished)) return { className: "behind", text: "finished" };
+  if (isDown) return { className: "lost", text: "cluster down" };
   const seconds = Math.floor((picture?.behindMs ?? 0) / 1000);
   if (seconds >= 120) return { className: "behind", text: `${Math.floor(seconds / 60)} min behind` };
   if (seconds >= MIN_SECONDS_BEHIND) return { className: "behind", text: `${seconds} s behind` };

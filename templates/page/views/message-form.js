@@ -12,6 +12,8 @@ import { $, createElement, findElement, setVisible } from "./dom.js";
 
 const MAX_LISTED = 3;
 const MAX_OUTCOMES = 2; // closing one shows an earlier one
+/** @type {Record<string, string>} */
+const OUTCOME_LABELS = { acknowledged: "acknowledged", written: "written late", failed: "given up" };
 
 const input = findElement("text", HTMLInputElement);
 const recipient = findElement("recipient", HTMLSelectElement);
@@ -32,7 +34,7 @@ function createOutcomeRow({ id, state, text, reason }) {
   const close = createElement("button", "×");
   close.setAttribute("aria-label", `Hide the outcome of “${text}”`);
   close.onclick = () => messages.dismiss(id);
-  const label = createElement("i", state === "written" ? "written late" : "given up");
+  const label = createElement("i", OUTCOME_LABELS[state]);
   const row = createElement("li", [label, createElement("span", text), close, createElement("small", reason)]);
   row.dataset.outcome = state;
   return row;

@@ -27,6 +27,7 @@ export function showVerdict(result) {
   button.hidden = false;
   button.className = VERDICT_CLASSES[result.verdict] ?? "open";
   button.textContent = `${VERDICT_SYMBOLS[result.verdict] ?? "…"} ${result.text}`;
+  button.title = result.text; // a small page shortens it
   button.onclick = () => openVerdictDetail(result);
   if (showsDetailOf("verdict")) drawVerdictDetail(result);
   if (isNewFailure) openVerdictDetail(result);
@@ -40,23 +41,23 @@ function openVerdictDetail(result) {
 
 /** @param {Verdict} result */
 function drawVerdictDetail(result) {
-  const quotes = result.quotes.map(({ source, text }) => createElement("pre", `${source}\n${text}`));
-  if (result.answers.length > 0) {
-    const answers = result.answers.map(({ question, answer, evidence }) => ({
-      label: answer,
-      text: `${question} ${evidence}`,
-      isBroken: FAILED_ANSWERS.includes(answer),
-    }));
-    openDetail("What the run has shown", [createElement("p", result.before), ...quotes], answers, "verdict");
-    return;
-  }
-  const title = result.verdict === "FAIL" ? "A promise is broken" : "What was checked";
-  const rows = result.rules.map(({ status, rule, text }) => ({
+  const [advice, ...commands] = result.nextStep.split("\n").map((line) => line.trim());
+  const paragraphs = [
+    ...[result.before, advice].filter(Boolean).map((text) => createElement("p", text)),
+    ...commands.map((command) => createElement("pre", command)),
+    ...result.quotes.map(({ source, text }) => createElement("pre", `${source}\n${text}`)),
+  ];
+  const answers = result.answers.map(({ question, answer, evidence }) => ({
+    label: answer,
+    text: `${question} ${evidence}`,
+    isBroken: FAILED_ANSWERS.includes(answer),
+  }));
+  const rules = result.rules.map(({ status, rule, text }) => ({
     label: VERDICT_SYMBOLS[status] ?? "not checked",
     text: `${rule}: ${text}`,
     isBroken: status === "FAIL",
   }));
-  openDetail(title, [createElement("p", result.before), ...quotes], rows, "verdict");
+  openDetail("What was checked", paragraphs, answers.length > 0 ? answers : rules, "verdict");
 }
 
 /** Show how often the file was repaired in the whole run. Unlike the caption of a repair, this stays on the page. */

@@ -164,9 +164,7 @@ def test_no_two_texts_overlap_and_each_log_shows_its_last_round(page, size):
 @pytest.mark.parametrize("size", [ZOOMED, (911, 425)], ids=["full screen", "below toolbars"])
 def test_a_zoomed_page_has_room_for_lines_of_the_file_beside_any_faults_and_shows_the_caption(page, size):
     resize(page, *size)
-    page.evaluate(
-        "votesync.showVerdict({ verdict: 'PASS', text: 'The file passes all rules. '.repeat(3), rules: [], quotes: [] })"
-    )
+    page.evaluate("votesync.showVerdict({ verdict: 'PASS', text: 'PASS: it ran. '.repeat(6), rules: [], quotes: [] })")
     sizes = page.evaluate("""() => [...visitFrames().map(() => {
       votesync.player.draw();
       return [document.getElementById('entries').clientHeight, document.querySelector('footer').getBoundingClientRect().bottom];

@@ -50,7 +50,7 @@ def test_a_message_is_followed_from_the_page_into_the_file(page, cluster):
     expect(page.locator("#entries .mine", has_text="Hello, class <b>")).to_be_visible(timeout=PATIENCE)
     assert b"Hello, class <b>\n" in cluster.output.read_bytes()
     expect_caption(page, "is decided")
-    expect(page.locator("#proof")).to_contain_text("✓ The file passes", timeout=PATIENCE)
+    expect(page.locator("#proof")).to_contain_text("✓ PASS: ", timeout=PATIENCE)
     expect_status(page, cluster)
 
 
@@ -70,6 +70,15 @@ def test_a_tab_lists_only_its_own_unconfirmed_messages_and_keeps_its_form(page):
     assert form["y"] + form["height"] <= panel["y"] + panel["height"]
     page.get_by_label("Hide the outcome of “second”").click()
     expect(shown).to_have_text(["first"], timeout=PATIENCE)
+
+
+def test_a_guests_message_is_shown_whole(open_page, server):
+    text = "Why does the leader wait for a majority before it writes my message into the file?"
+    guest = open_page(server["guests"], 1280, 800)
+    write(guest, text)
+    shown = guest.locator("#entries span", has_text=text)
+    expect(shown).to_be_in_viewport(ratio=1, timeout=PATIENCE)
+    assert shown.evaluate("(span) => span.scrollWidth <= span.clientWidth")
 
 
 def test_a_click_kills_the_leader_and_space_only_pauses(page, cluster):
@@ -262,7 +271,7 @@ def test_a_refusal_has_a_sentence_for_the_page(server, path, body, code):
 @pytest.mark.long
 def test_a_damaged_file_turns_the_proof_red_although_it_has_not_grown(page, cluster):
     expect(page.locator("#proof")).to_contain_text("✓", timeout=PATIENCE)
-    for byte, sign in ((b"X", "✗ The file violates framing"), (b"C", "✓")):
+    for byte, sign in ((b"X", "✗ FAIL: "), (b"C", "✓")):
         with cluster.output.open("r+b") as file:
             file.write(byte)
         expect(page.locator("#proof")).to_contain_text(sign, timeout=PATIENCE)

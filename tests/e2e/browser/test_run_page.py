@@ -1,5 +1,7 @@
 """The page of a run in a real browser: the ring in slow motion, the lanes, the file, and what a viewer can do with them."""
 
+import json
+
 import pytest
 from playwright.sync_api import Page, expect
 
@@ -99,8 +101,8 @@ def test_a_click_on_a_line_explains_it(open_page, made):
 def test_a_broken_rule_is_red_and_leads_to_its_round(open_page, made):
     page = open_page(made.as_uri())
     expect(page.locator("#proof")).to_have_class("broken")
-    expect(page.locator("#proof")).to_contain_text("The file violates order")
-    expect(page.locator("#detail")).to_contain_text("A promise is broken")
+    expect(page.locator("#proof")).to_contain_text("✗ FAIL: the file violates order")
+    expect(page.locator("#detail .broken")).to_contain_text("order")
     expect(page.locator("#detail pre")).to_contain_text("line 13\nContainer 3")
     assert shown(page).startswith("A promise is broken: its time is less")
     assert page.evaluate("votesync.player.scene.round") == 4
@@ -109,10 +111,9 @@ def test_a_broken_rule_is_red_and_leads_to_its_round(open_page, made):
 def test_the_open_panel_of_a_verdict_follows_the_next_verdict(open_page, made):
     page = open_page(made.as_uri())
     expect(page.locator("#detail pre")).to_have_count(1)
-    page.evaluate(
-        "votesync.showVerdict({ verdict: 'PASS', text: 'The file passes.', before: '', rules: [], quotes: [], answers: [] })"
-    )
-    expect(page.locator("#detail h3")).to_have_text("What was checked")
+    verdict = {"verdict": "PASS", "text": "PASS: it ran.", "nextStep": "Go on.", "rules": [], "quotes": [], "answers": []}
+    page.evaluate("(verdict) => votesync.showVerdict(verdict)", verdict)
+    expect(page.locator("#detail p")).to_have_text("Go on.")
     expect(page.locator("#detail pre")).to_have_count(0)
 
 
@@ -137,6 +138,39 @@ def test_a_run_whose_nodes_start_slowly_and_whose_rounds_are_adjacent(open_page,
     page.evaluate("votesync.player.goTo(votesync.run.moments.at(-2))")
     page.keyboard.press("l")
     assert page.evaluate("votesync.lanes.to - votesync.lanes.from") >= 1_000_000, "the lanes show the time around a fault"
+
+
+def test_a_result_that_an_earlier_release_has_printed_is_converted(open_page, tmp_path):
+    old = {"verdict": "PASS", "outcome": "not-finished", "word": "FAIL", "heading": "Not finished", "failed_clients": 1}
+    (tmp_path / "old.jsonl").write_text(json.dumps(old))
+    page = open_page(make_page(tmp_path, sample_run(), "--verdict", str(tmp_path / "old.jsonl")).as_uri())
+    expect(page.locator("#proof")).to_have_text("✗ FAIL: an earlier release said: Not finished.")
+
+
+def test_the_file_can_be_scrolled_to_its_first_line_and_stays_there_while_it_grows(open_page, tmp_path):
+    maker = FakeCluster(3)
+    for number in range(120):
+        maker.round(number % 3)
+    page = open_page(make_page(tmp_path, maker).as_uri(), 1280, 800)
+    show_round = "(index) => { const { player, run } = votesync; player.goTo(run.rounds[index]); player.draw(); }"
+    page.evaluate("votesync.player.setPlaying(false)")
+    page.evaluate(show_round, 100)
+    entries = page.locator("#entries button")
+    first = page.locator('#entries [title^="Line 1:"], #entries [title^="Line 2:"]')
+    expect(entries.last).to_be_in_viewport()
+    page.hover("#entries")
+    page.mouse.wheel(0, -200)
+    expect(entries).to_have_count(100)
+    page.mouse.wheel(0, -10_000)
+    expect(first).to_be_in_viewport()
+    page.evaluate(show_round, 110)
+    expect(entries).to_have_count(110)
+    expect(first).to_be_in_viewport()
+
+    page.mouse.wheel(0, 10_000)
+    expect(first).to_have_count(0)
+    page.evaluate(show_round, 119)
+    expect(entries.last).to_be_in_viewport()
 
 
 def test_without_a_verdict_it_does_not_claim_success(open_page, tmp_path):

@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Self
 
-from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, LineFilter, LogLine
+from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, LineFilter, LogLine, ServiceState
 from votesync_cli.cluster.engines.context import last_lines, read_project
 from votesync_cli.cluster.engines.kept_logs import list_kept_logs
 from votesync_cli.cluster.engines.log_files import read_last_lines
@@ -45,13 +45,13 @@ def start_of_last_rounds(engine: Engine, project: ComposeProject, rounds: int) -
     return min(find_start_of_last_rounds(rounds, read_ends) or 0.0, time.time())
 
 
-def observe_processes(engine: Engine, project: ComposeProject, known_nodes: Iterable[int]) -> dict[int, ProcessState]:
-    """Ask the engine which nodes run, because no log shows a `kill -9` or a pause. A known node that it lacks is down.
+def list_processes(services: Iterable[ServiceState], known_nodes: Iterable[int]) -> dict[int, ProcessState]:
+    """Return which nodes run according to the engine, because no log shows a `kill -9` or a pause.
 
-    Raises: VotesyncError.
+    A known node that the engine lacks is down.
     """
     processes: dict[int, ProcessState] = dict.fromkeys(known_nodes, "down")
-    for service in engine.observe(project):
+    for service in services:
         if service.role == "node":
             processes[service.id] = _PROCESSES.get(service.state, "down")
     return processes

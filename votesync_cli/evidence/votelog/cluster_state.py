@@ -50,6 +50,7 @@ class NodeState:
     timeout_us: int | None = None
     timer_start: int | None = None
     refused_by: frozenset[int] = frozenset()
+    has_finished: bool = False  # it is down because it has done its work
 
     @property
     def shown_role(self) -> str | None:
@@ -217,7 +218,7 @@ class ClusterTracker:
         self._apply_to_others(event)
         return True
 
-    def set_process(self, number: int, process: ProcessState) -> bool:
+    def set_process(self, number: int, process: ProcessState, *, has_finished: bool = False) -> bool:
         """Set the state of a process as seen from outside. Return True if it changed.
 
         No node can log that it was killed or frozen.
@@ -226,7 +227,7 @@ class ClusterTracker:
         awaits_start = node.process == "down" and node.term is not None  # only its `start` event ends that
         if node.process == process or awaits_start:
             return False
-        self._nodes[number] = replace(node, process=process)
+        self._nodes[number] = replace(node, process=process, has_finished=has_finished)
         return True
 
     def set_stored_faults(self, number: int, ids: frozenset[str]) -> bool:

@@ -1,7 +1,8 @@
-"""Runs `votesync verify` for the page whenever the file has changed, and reports when the verdict is out of date."""
+"""Runs `votesync verify` for the page again and again, and reports when its result is out of date."""
 
 from __future__ import annotations
 
+import math
 import os
 import subprocess
 import threading
@@ -11,6 +12,7 @@ from typing import Any
 
 from node_runtime import platform
 from votesync_cli.advice import format_command
+from votesync_cli.cluster.project.path_text import remove_directories
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.evidence.reading.following import read_file_stamp
 from votesync_cli.jsonlines import parse_json_lines
@@ -21,6 +23,7 @@ from votesync_cli.verify.answers import Code
 from votesync_cli.verify.conclusion import Result
 from votesync_cli.views.timeline.page import describe_verdict
 
+POLL_INTERVAL = 0.5  # seconds
 PAUSE_FACTOR = 15  # the pause after a check, as a multiple of its processor time
 MIN_PAUSE = 3.0  # seconds
 OUTDATED_AFTER = 20.0  # seconds for which a verdict is still shown although the file has changed
@@ -42,32 +45,39 @@ class FileChecker(threading.Thread):
         self._watcher = watcher
         self._hub = hub
         self._verdict: dict[str, Any] | None = None
-        self._is_unfinished = False
         self._checked_at = ""
         self._reason = ""  # why the verdict is out of date, as published
 
     def run(self) -> None:
-        """Check until the watcher stops. A busy cluster is not checked, because reading the whole run would slow it down."""
+        """Check until the watcher stops. A busy cluster is not checked, because reading the whole run would slow it down.
+
+        The result can change although the file does not: a node may hang or print an error. So the checks never end.
+        """
+        watcher = self._watcher
         checked_stamp = (0, 0)
-        next_check = 0.0
-        unchanged_at = time.monotonic()
-        while not self._watcher.stopped.wait(0.5):
+        checked_services = watcher.service_states
+        ended_at = current_at = -math.inf
+        pause = MIN_PAUSE
+        while not watcher.stopped.wait(POLL_INTERVAL):
             now = time.monotonic()
-            stamp = read_file_stamp(self._watcher.project.output)
-            is_empty = stamp[0] == 0 and checked_stamp[0] == 0
-            # The user's clients may finish, crash or hang without another write.
-            is_current = stamp == checked_stamp and not (self._is_unfinished and now >= next_check)
-            if is_current or is_empty or not self._watcher.log_filter.is_measured:
-                unchanged_at = now
-            elif self._watcher.is_busy():
+            stamp = read_file_stamp(watcher.project.output)
+            services = watcher.service_states
+            if services != checked_services and self._verdict is not None:
+                self._publish_outdated("A node or a client has started or stopped since the last check.")
+            is_urgent = services != checked_services or (stamp[0] == 0) != (checked_stamp[0] == 0)
+            if not watcher.log_filter.is_measured:
+                current_at = now
+            elif watcher.is_busy():
                 self._publish_outdated(BUSY)
-            elif now >= next_check or checked_stamp[0] == 0:  # a verdict on the empty file must not stay
-                checked_stamp = stamp
+            elif now >= ended_at + (MIN_PAUSE if is_urgent else pause):
+                checked_stamp, checked_services = stamp, services
                 cpu_before = _read_child_cpu_time()
                 self.check()
-                unchanged_at = time.monotonic()
-                next_check = unchanged_at + max(MIN_PAUSE, PAUSE_FACTOR * (_read_child_cpu_time() - cpu_before))
-            elif now - unchanged_at > OUTDATED_AFTER:
+                ended_at = current_at = time.monotonic()
+                pause = max(MIN_PAUSE, PAUSE_FACTOR * (_read_child_cpu_time() - cpu_before))
+            elif stamp == checked_stamp:
+                current_at = now
+            elif now - current_at > OUTDATED_AFTER:
                 self._publish_outdated("The file has changed since the last check.")
 
     def check(self) -> None:
@@ -91,23 +101,25 @@ class FileChecker(threading.Thread):
             return
         finally:
             timer.cancel()
-        rows = list(parse_json_lines(result.stdout.splitlines()))
+        # Guests see the next step too, and its commands would name the directory of the project.
+        rows = remove_directories(list(parse_json_lines(result.stdout.splitlines())), [self._watcher.project.directory])
         verdict = describe_verdict(rows)
         if verdict is None:
             reason = result.stderr.strip().partition("\n")[0] or f"verify ended with exit code {result.returncode}."
             self._publish_outdated(f"Not checked: {reason}")
             return
-        self._verdict = verdict
-        self._is_unfinished = verdict["verdict"] == Result.INCONCLUSIVE
         self._checked_at = time.strftime("%H:%M:%S")
+        if verdict == self._verdict and not self._reason:  # the page would play the violations again
+            return
+        self._verdict = verdict
         self._reason = ""
         self._hub.publish("violations", self._locate_violations(rows))
         self._hub.publish("proof", verdict)
 
     def _publish_outdated(self, reason: str) -> None:
-        """Replace the verdict by the reason why it is out of date. A failed verdict stays, since it cannot become a pass."""
+        """Replace the verdict by the reason why it is out of date. A failure stays until the next check has a result."""
         last = self._verdict
-        if reason == self._reason or (last is not None and last["verdict"] == "FAIL"):
+        if reason == self._reason or (last is not None and last["verdict"] == Result.FAIL):
             return
         self._reason = reason
         rules = [] if last is None else last["rules"]

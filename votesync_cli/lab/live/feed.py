@@ -26,7 +26,7 @@ from __future__ import annotations
 
 import math
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from operator import attrgetter
 from typing import Any, NamedTuple
 
@@ -158,11 +158,16 @@ class RoundFeed:
                 self._undrawn_action_times.append(action.time_on_axis(self._base))
         self._manual_actions = actions
 
-    def record_processes(self, processes: Mapping[int, ProcessState], t: int, ts: float, now: float) -> None:
-        """Record the state of processes at `t`, in microseconds of this machine's monotonic clock. `ts` is its Unix time."""
+    def record_processes(
+        self, processes: Mapping[int, ProcessState], t: int, ts: float, now: float, finished: Container[int] = ()
+    ) -> None:
+        """Record the state of processes at `t`, in microseconds of this machine's monotonic clock. `ts` is its Unix time.
+
+        The `finished` nodes are down because they have done their work.
+        """
         t += self._find_shift(measure_zero(ts, t))
         for node, process in processes.items():
-            self._add_process_change(ProcessChange(t, node, process), now)
+            self._add_process_change(ProcessChange(t, node, process, has_finished=node in finished), now)
 
     def record_stored_faults(self, ids: Mapping[int, frozenset[str]], t: int, ts: float, now: float) -> None:
         """Record the ids of the faults on the disks of nodes that are down. The times are as in `record_processes`."""
@@ -263,7 +268,7 @@ class RoundFeed:
             elif item.process == "down" and item not in self._crashes:
                 t = lost.since.get(item.node, item.t)
                 if 0 < item.t - t < MAX_CRASH_DELAY_US:
-                    crashes.add(ProcessChange(t, item.node, "down"))
+                    crashes.add(ProcessChange(t, item.node, "down", has_finished=item.has_finished))
         if withdrawn := self._crashes - crashes:
             self.builder.remove(lambda item: isinstance(item, ProcessChange) and item in withdrawn)
         self.builder.add(crashes - self._crashes)

@@ -28,16 +28,16 @@ from votesync_cli.operations.sending.routes import ProjectRoute
 
 TIMEOUT = 30.0  # seconds: long enough to explain why a message waits, and then to heal the cluster
 CONNECT_TIMEOUT = 3.0  # seconds that a client may take to connect before its node is cut off
-LOOK_INTERVAL = 1.0  # seconds between two searches of the file for a message that was not confirmed
+LOOK_INTERVAL = 1.0  # seconds between two searches of the file for a message that is not known to be written
 MAX_WAITING = 12
 MAX_LISTED = 40
 
 
 @dataclass(slots=True)
 class PageMessage:
-    """A message from the page. `state` is waiting, written or failed; `node` is None if any node may take it.
+    """A message from the page. `state` is waiting, acknowledged, written or failed; `node` is None if any node may take it.
 
-    `reason` is the outcome of a message that was not confirmed. The page keeps showing such a message.
+    `reason` is the outcome of a message that was not confirmed, or only acknowledged. The page keeps showing such a message.
     """
 
     id: str
@@ -83,14 +83,14 @@ class MessageSender:
         stamp = time.time_ns() // 1000
         search = FileSearch(f" time: {stamp} - message: {message.text}\n".encode(), file_size(self._watcher.project.output))
         try:
-            self._append(message, session, stamp)
+            self._append(message, session, stamp, search)
         except VotesyncError as error:
             message.reason = f"Not confirmed. {error.message}"
         finally:
             if message.state == "waiting":
                 message.state = "failed"
             self._publish()
-        if message.state == "failed":
+        if message.state != "written":
             threading.Thread(target=self._await_late_write, args=(message, search), name="message", daemon=True).start()
         if message.round is None:
             return
@@ -99,11 +99,14 @@ class MessageSender:
         self._hub.append("update", {"rows": rows, **self._watcher.describe_axis()})
 
     def _await_late_write(self, message: PageMessage, search: FileSearch) -> None:
-        """Correct the outcome of a listed message if it reaches the file: a later leader may decide a round that has it."""
+        """Correct the outcome of a listed message if it reaches the file.
+
+        A later leader may decide a round that has it, and a node of the user's may acknowledge before it writes.
+        """
         while message in self._messages and not self._watcher.stopped.wait(LOOK_INTERVAL):
             if search.search_new_bytes(self._watcher.project.output):
+                message.reason = "Not confirmed in time, but it is in the file now." if message.state == "failed" else ""
                 message.state = "written"
-                message.reason = "Not confirmed in time, but it is in the file now."
                 self._publish()
                 return
 
@@ -135,10 +138,14 @@ class MessageSender:
             start_fault(self._global_options, ["partition", str(message.node)])
             return sender.send(f"{message.text}\n".encode(), stamp)
 
-    def _append(self, message: PageMessage, session: str, stamp: int) -> None:
+    def _append(self, message: PageMessage, session: str, stamp: int, search: FileSearch) -> None:
         replies = self._cut_off_and_send(message, stamp) if message.cuts_off else self._send_to_project(message, session, stamp)
         reply = replies[0] if replies else {}
-        if reply.get("ok"):
+        project = self._watcher.project
+        if reply.get("ok") and not (project.node_kind.is_built_in or search.search_new_bytes(project.output)):
+            message.reason = "The node has acknowledged it, but it has not been found in the file so far."
+            message.state = "acknowledged"
+        elif reply.get("ok"):
             message.round = reply.get("round")
             message.offset = reply.get("offset")
             message.state = "written"

@@ -28,7 +28,7 @@ from votesync_cli.evidence.reading.following import (
     OBSERVE_SECONDS,
     VIEWER_NICENESS,
     ClusterFollower,
-    observe_processes,
+    list_processes,
     read_file_stamp,
     start_of_last_rounds,
 )
@@ -49,6 +49,7 @@ UPDATE_INTERVAL = 0.25  # seconds between two updates
 LOG_DELAY = MAX_WAIT + 2 * UPDATE_INTERVAL  # seconds until what a node has logged is usually on the page
 PAST_ROUNDS = 200  # the number of earlier rounds that the page starts with
 PAST_SECONDS = 120  # the same for custom nodes that log no votes
+FINISHED_NODE = ("node", "exited", 0)  # the role, the state and the exit code
 
 
 class ClusterWatcher(threading.Thread):
@@ -58,6 +59,7 @@ class ClusterWatcher(threading.Thread):
         super().__init__(name="watcher", daemon=True)
         self.project = project
         self.stopped = threading.Event()
+        self.service_states: dict[str, tuple[str, int | None, int]] = {}  # the state, the exit code and the restarts of each
         self._global_options = global_options
         self._engine = engine
         self._hub = hub
@@ -194,18 +196,22 @@ class ClusterWatcher(threading.Thread):
         start_mono = now_mono()
         zero = self.feed.clocks.find_zero(platform.boot_id(), measure_zero(time.time(), start_mono))
         try:
-            processes = observe_processes(self._engine, self.project, self.feed.state.nodes)
+            services = self._engine.observe(self.project)
             stored_faults = self._read_stored_faults()
         except VotesyncError as error:
             self._report_problem(error.message)
             return
         self._report_problem("")
+        self.service_states = {each.service: (each.state, each.exit_code, each.restarts) for each in services}
+        processes = list_processes(services, self.feed.state.nodes)
+        can_finish = not self.project.node_kind.is_built_in  # votesync's own nodes exit with 0 only if they are stopped
+        finished = {each.id for each in services if can_finish and (each.role, each.state, each.exit_code) == FINISHED_NODE}
         # Running nodes are dated before the query and the others after it, so that no event in between contradicts them.
         running = {node: process for node, process in processes.items() if process == "running"}
         others = {node: process for node, process in processes.items() if process != "running"}
         self.feed.record_processes(running, start_mono, (zero + start_mono) / 1e6, time.monotonic())
         end_mono = now_mono()
-        self.feed.record_processes(others, end_mono, (zero + end_mono) / 1e6, time.monotonic())
+        self.feed.record_processes(others, end_mono, (zero + end_mono) / 1e6, time.monotonic(), finished)
         self.feed.record_stored_faults(stored_faults, end_mono, (zero + end_mono) / 1e6, time.monotonic())
 
     def _read_stored_faults(self) -> dict[int, frozenset[str]]:

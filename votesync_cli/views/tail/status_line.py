@@ -13,7 +13,7 @@ from rich.console import Console
 from votesync_cli.cluster.engines.base import Engine, NodeStatus
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
-from votesync_cli.evidence.reading.following import OBSERVE_SECONDS, ClusterFollower, observe_processes
+from votesync_cli.evidence.reading.following import OBSERVE_SECONDS, ClusterFollower, list_processes
 from votesync_cli.evidence.votelog import events
 from votesync_cli.evidence.votelog.cluster_state import ClusterState, ClusterTracker
 from votesync_cli.evidence.votelog.rounds import StreamItem
@@ -80,7 +80,8 @@ class StatusLine:
         project = self._follower.project
         members = [node.id for node in project.nodes]
         with suppress_and_log(VotesyncError):  # the follower reports an engine that does not answer
-            for node, process in observe_processes(self._engine, project, [*members, *self._tracker.state().nodes]).items():
+            services = self._engine.observe(project)
+            for node, process in list_processes(services, [*members, *self._tracker.state().nodes]).items():
                 self._tracker.set_process(node, process)
             self._members = members
         self._observe_at = time.monotonic() + OBSERVE_SECONDS

@@ -17,6 +17,7 @@ from votesync_cli.views.timeline.fault_captions import describe_fault_changes
 # The words for each process state, in the singular and in the plural.
 _PROCESS_WORDS = {
     "down": ("is down", "are down"),
+    "finished": ("has finished", "have finished"),
     "paused": ("is frozen", "are frozen"),
     "unknown": ("is silent, and may be down", "are silent, and may be down"),
     "running": ("is running", "are running"),
@@ -34,7 +35,7 @@ def summarize_state(state: ClusterState) -> str:
     if state.learners:
         size += f" and {len(state.learners)} joining"
     if is_down(state):
-        return f"{size}, all down"
+        return f"{size}, all {'finished' if _have_all_finished(state) else 'down'}"
     if lacks_majority(state):
         return f"{size}, no majority"
     if len(state.leaders) > 1:
@@ -49,6 +50,10 @@ def summarize_state(state: ClusterState) -> str:
 def is_down(state: ClusterState) -> bool:
     """Whether all nodes are down."""
     return bool(state.nodes) and all(node.process == "down" for node in state.nodes.values())
+
+
+def _have_all_finished(state: ClusterState) -> bool:
+    return all(node.has_finished for node in state.nodes.values())
 
 
 def lacks_majority(state: ClusterState) -> bool:
@@ -70,7 +75,7 @@ def list_running_nodes(state: ClusterState, role: str) -> list[int]:
 
 def _describe_ability(state: ClusterState) -> str:
     if is_down(state):
-        return "The cluster is down."
+        return "All nodes have ended without an error." if _have_all_finished(state) else "The cluster is down."
     if all(node.term is None for node in state.nodes.values()) or not state.voters:
         return ""
     if state.has_majority is None:
@@ -140,8 +145,9 @@ def _describe_processes(before: ClusterState, after: ClusterState) -> Iterator[s
     if removed := [number for number in gone if _process_in(before, number) == "running"]:
         yield f"{format_nodes(removed)} {'is' if len(removed) == 1 else 'are'} removed from the cluster"
     changed = [number for number in changed if number not in gone]
+    shown = {number: "finished" if node.has_finished else node.process for number, node in after.nodes.items()}
     for process, (singular, plural_form) in _PROCESS_WORDS.items():
-        nodes = [number for number in changed if after.nodes[number].process == process]
+        nodes = [number for number in changed if shown[number] == process]
         if len(nodes) > 1:
             yield f"{after.names.name(*nodes)} {plural_form}"
         elif nodes and nodes == before.leaders and process != "running":

@@ -38,6 +38,7 @@ class ProcessChange(NamedTuple):
     node: int
     process: ProcessState
     stored_faults: frozenset[str] | None = None
+    has_finished: bool = False
 
 
 class Frame(NamedTuple):
@@ -166,7 +167,7 @@ class StateHistory:
             self._previous_now = self.now
             self.now = max(0, item.t - self.origin)
         if isinstance(item, ProcessChange):
-            self._has_changed |= self._fold.set_process(item.node, item.process)
+            self._has_changed |= self._fold.set_process(item.node, item.process, has_finished=item.has_finished)
             if item.stored_faults is not None:
                 self._has_changed |= self._fold.set_stored_faults(item.node, item.stored_faults)
             return
@@ -308,7 +309,8 @@ def _describe_node(node: NodeState, fault: str, origin: int) -> dict[str, Any]:
     role = {"role": node.role, "term": node.term, "leader": node.leader, "votedFor": node.voted_for}
     role["isPreCandidate"] = node.shown_role == PRE_CANDIDATE
     timer = {"timeout": node.timeout_us, "timerStart": None if node.timer_start is None else node.timer_start - origin}
-    return {"process": node.process, **role, **timer, "terms": node.terms, "followers": node.followers, "fault": fault}
+    process = {"process": node.process, "hasFinished": node.has_finished}
+    return {**process, **role, **timer, "terms": node.terms, "followers": node.followers, "fault": fault}
 
 
 def _list_heartbeat_routes(state: ClusterState) -> list[HeartbeatRoute]:

@@ -161,7 +161,10 @@ def describe_verdict(rows: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None
     first_failed = next((row for row in rows if row.get("status") == "FAIL"), {})
     locations = (first_failed.get("counterexample") or {}).get("places", ())
     quotes = [(f"{place.get('source', 'line')} {place.get('line') or ''}", _describe_quote(place)) for place in locations]
+    quotes += (line for finding in conclusion.findings for line in finding.lines)
     verdict = {"verdict": conclusion.result.value, "text": conclusion.sentence, "rules": rules, "quotes": quotes}
+    if conclusion.next_step:
+        verdict["nextStep"] = conclusion.next_step
     if "messages_by_client" in totals:  # for the user's nodes, the answers take the place of the rules
         return verdict | {"answers": build_answer_table(conclusion.answers, conclusion.findings).rows}
     return verdict

@@ -7,13 +7,15 @@ from tests.support.rules import PASSES_ALL
 from tests.support.verify_builders import file_of
 from tests.support.waiting import until
 from votesync_cli import Cluster
+from votesync_cli.cluster.project.services import BUILT_IN
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.live.messages import MessageSender
 
 
 def test_verify_checks_all_rules_after_a_guest_has_sent_messages_in_turn_and_at_once(tmp_path):
     with Cluster(1, directory=tmp_path / "lab") as cluster:
-        watcher = SimpleNamespace(find_rows_of_message=lambda *_: [], describe_axis=dict, project=cluster)
+        project = SimpleNamespace(output=cluster.output, node_kind=BUILT_IN)
+        watcher = SimpleNamespace(find_rows_of_message=lambda *_: [], describe_axis=dict, project=project)
         published = {}
         hub = SimpleNamespace(publish=published.__setitem__, append=lambda *_: None)
         sender = MessageSender(GlobalOptions("lab", cluster.directory / "compose.yml", "local"), watcher, hub)
