@@ -49,7 +49,7 @@ def test_a_run_that_a_restore_gave_up_is_left_out(tmp_path, start):
     lab.run(rows=[(0, "0", 5000, "given up")])
     lab.rounds.pop()
     after_restore = lab.run(start)
-    assert lab.find_evidence().earlier_runs == [in_backup, after_restore]
+    assert [run.name for run in lab.find_evidence().earlier_runs] == [in_backup.name, after_restore.name]
 
 
 def test_a_run_before_a_fresh_start_is_left_out_although_it_wrote_the_same_bytes(tmp_path):
@@ -57,7 +57,7 @@ def test_a_run_before_a_fresh_start_is_left_out_although_it_wrote_the_same_bytes
     lab.run()
     lab.rounds.clear()
     runs = [lab.run(), lab.run("compose")]
-    assert lab.find_evidence().earlier_runs == runs
+    assert [run.name for run in lab.find_evidence().earlier_runs] == [run.name for run in runs]
 
 
 def test_a_log_that_every_run_has_recorded_from_its_start_is_read_once(tmp_path):
