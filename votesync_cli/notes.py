@@ -43,6 +43,7 @@ class Note:
     One that `explains_pause` says why nothing is written, and takes the place of general advice.
     One that `repeats_table` adds nothing to the table of the rules, so only JSON has it.
     A note that `is_in_outcome` is left out where the outcome of the run is shown.
+    One that `lacks_exclusion_check` says that mutual exclusion was not checked, which is left out beside a finding.
     The note that reports a stall has `stalled_seconds`: for how long the file has not grown.
     """
 
@@ -54,6 +55,7 @@ class Note:
     table: ServiceTable | None = None
     repeats_table: bool = False
     is_in_outcome: bool = False
+    lacks_exclusion_check: bool = False
     stalled_seconds: float = 0.0
     advice: str = ""  # the next step with which the sentence ends, so that it need not be repeated
 

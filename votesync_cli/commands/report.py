@@ -124,7 +124,7 @@ def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False, run
     material = material._replace(has_other_runs=bool(other_parts))
     model = build_report(run_evidence.title, material, tuple(_report_notes(reader, recording, client_stats)))
     stall = verdict.stall if verdict else describe_stall(run_evidence, find_unanswered(histories, run_evidence.observed_at))
-    caveat = [verdict.caveat] if verdict and verdict.caveat else []
+    caveat = [verdict.caveat] if verdict and verdict.caveat and not verdict.may_be_custom else []  # else the result has it
     own_lines = [] if has_votes else read_own_lines(run_evidence.file, run_evidence.size)
     return replace(model, story=(*other_parts, *model.story, *stall, *caveat), own_lines=own_lines)
 

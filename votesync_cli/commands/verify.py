@@ -22,12 +22,13 @@ from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, Evide
 from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source, find_other_project
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.run_outcome import MissingFile, Request, add_next_step, apply_facts
+from votesync_cli.operations.run_outcome import MissingFile, Request, add_next_step
 from votesync_cli.operations.verification import CheckOptions, check_run, open_checked_text, verify_run
 from votesync_cli.result import CommandResult
 from votesync_cli.verify import self_test as selftest
+from votesync_cli.verify.answers import Code, Finding, Question
+from votesync_cli.verify.conclusion import decide
 from votesync_cli.verify.promises import rules_help
-from votesync_cli.verify.run_facts import RunFacts, RunState, summarize_file
 from votesync_cli.verify.verdict import Report
 
 PROGRESS_MIN_SIZE = 32 * 1024 * 1024  # bytes; checking a smaller file shows no progress
@@ -109,8 +110,9 @@ def _add_compose_error(report: Report, subject: EvidenceSource) -> Report:
     if not (isinstance(subject, StandaloneFile) and subject.compose_error):
         return report
     command = format_command(f"verify {quote_word(str(subject.path))}")
-    facts = RunFacts(summarize_file(report), RunState(), untested_code=subject.compose_error, has_failed_start=True)
-    report = replace(apply_facts(report, facts), failed_start=subject.compose_error)
+    # That votesync cannot read the project proves nothing about its nodes.
+    finding = Finding.of(Question.RUNS, Code.NO_EVIDENCE, subject.compose_error.removesuffix("."))
+    report = replace(report, decision=decide([finding], [Question.RUNS]), failed_start=subject.compose_error)
     return add_next_step(report, f"To check the file as it is, run {command}.")
 
 

@@ -32,7 +32,7 @@ from votesync_cli.evidence.runs.verdicts import RunVerdict
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.notes import FILE_HAS_STOPPED, Note
 from votesync_cli.result import plural
-from votesync_cli.verify.answers import FAILURES, Code, Finding, Reply
+from votesync_cli.verify.answers import FAILURES, Code, Finding, Question, Reply
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.conclusion import Result
 from votesync_cli.verify.next_step import format_next_step
@@ -119,6 +119,8 @@ def apply_facts(report: Report, facts: RunFacts) -> Report:
     conclusion = decide_outcome(facts)
     if conclusion.result is not Result.FAIL:
         report = excuse_open_round(report)
+    if conclusion.result is Result.FAIL or conclusion.get_reply(Question.WRITERS) is not Reply.NOT_TESTED:
+        report = replace(report, findings=tuple(note for note in report.findings if not note.lacks_exclusion_check))
     return replace(report, decision=conclusion, may_be_custom=not facts.is_built_in, is_only_text=facts.is_only_text)
 
 
@@ -137,7 +139,9 @@ def _recall_observations(verdict: RunVerdict, run_evidence: RunEvidence, request
     """Return what `chaos` has seen. Services that were started since may run other code, but the run keeps its failures."""
     started_at = max((each.started_at or 0 for each in run_evidence.services if not each.restarts), default=0)
     if started_at <= verdict.observed_at:
-        return list(verdict.observations)
+        # Compose removes a service without a record, so only the last check then knows of its crash.
+        earlier = verdict.conclusion.findings if verdict.conclusion and not run_evidence.services else ()
+        return [*verdict.observations, *(finding for finding in earlier if finding.code is Code.CRASH)]
     return [finding for finding in verdict.observations if request.is_about_run and finding.answer is Reply.NO]
 
 
@@ -175,11 +179,12 @@ def _choose_next_step(report: Report, facts: RunFacts, run_evidence: RunEvidence
 
 def _advise_on_users_nodes(report: Report, facts: RunFacts, run_evidence: RunEvidence, project: ComposeProject) -> str:
     conclusion = report.conclusion
-    if facts.untested_code or (report.older_lines and conclusion.result is not Result.PASS):
+    has_findings = any(each.answer in FAILURES for each in conclusion.answers)
+    if facts.untested_code or (report.older_lines and has_findings):
         advice = advise_fresh_start(project.directory)
     elif report.is_empty:
         advice = _advise_on_empty_file(report, run_evidence, project)
-    elif any(each.answer in FAILURES for each in conclusion.answers) or not _was_calm(run_evidence):
+    elif has_findings or not _was_calm(run_evidence):
         return ""
     else:
         return _advise_on_slow_test(facts, project)
@@ -211,8 +216,9 @@ def _advise_on_empty_file(report: Report, run_evidence: RunEvidence, project: Co
 
 
 def _list_stopped(services: Iterable[ServiceState], role: str) -> list[str]:
-    """Return the services of a role that a signal has ended."""
-    return [each.service for each in services if each.role == role and each.exit_code and not has_crashed(each)]
+    """Return the services of a role that a signal has ended or paused."""
+    stopped = (each for each in services if each.state == "paused" or (each.exit_code and not has_crashed(each)))
+    return [each.service for each in stopped if each.role == role]
 
 
 def _describe_restart_errors(run_evidence: RunEvidence) -> Iterator[str]:

@@ -72,6 +72,10 @@ class Conclusion(NamedTuple):
         """The last lines of a command: the result, its reason and the next step."""
         return self.sentence, *show_next_step(self.next_step)
 
+    def get_reply(self, question: Question) -> Reply:
+        """Return the answer to a question."""
+        return next((each.answer for each in self.answers if each.question is question), Reply.NOT_TESTED)
+
     def to_json(self) -> dict[str, Any]:
         """Return its fields in the last row of `--json`, and in the record of a run."""
         return {

@@ -16,6 +16,7 @@ from votesync_cli.verify.conclusion import (
     decide,
 )
 from votesync_cli.verify.findings import join_names
+from votesync_cli.verify.mistakes import MAY_BE_MISSING
 from votesync_cli.verify.own_nodes import check_own_nodes
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.questions import (
@@ -69,7 +70,9 @@ def _check_any_nodes(facts: RunFacts) -> Findings:
     file = facts.file
     state = facts.state
     yield from (Finding.of_broken_rule(rule, clause) for rule, clause in file.broken_rules.items())
-    yield from (on_messages(Code.POSSIBLE_LOSS, problem) for problem in file.problems)
+    for problem in file.problems:
+        if problem != MAY_BE_MISSING or file.messages != facts.expected_messages:  # a client need not count by one
+            yield on_messages(Code.POSSIBLE_LOSS, problem)
     yield from (on_writers(Code.POSSIBLE_TWO_WRITERS, problem) for problem in file.writer_problems)
     if chaos := facts.chaos:
         yield from (on_run(Code.CRASH, crash) for crash in chaos.crashes)

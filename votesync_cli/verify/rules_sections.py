@@ -68,7 +68,8 @@ def check_sections(
         return result, Note(f"{sentence} Check that each node writes, and flushes the file, between its ENTER and its LEAVE.")
     if obstacle:
         prints_nothing = obstacle == explain_unusable_sections((), lines=())
-        return result, Note(f"Mutual exclusion was not checked: {obstacle}.", is_in_outcome=prints_nothing)
+        sentence = f"Mutual exclusion was not checked: {obstacle}."
+        return result, Note(sentence, is_in_outcome=prints_nothing, lacks_exclusion_check=True)
     sentence = f"No two nodes were in the critical section at once ({plural(total, 'section')})."
     if coverage.is_complete:
         return result, Note(sentence, repeats_table=True)

@@ -433,9 +433,9 @@ def show_finding_lines(conclusion: Conclusion) -> Iterator[PagePart]:
 
 
 def show_answers(report: Report, *, with_nodes: bool = True) -> tuple[PagePart, ...]:
-    """Return the idle nodes and the five answers; nothing for votesync's own nodes, and for code that has written nothing."""
+    """Return the idle nodes and the five answers; nothing for votesync's own nodes, or if the reason says all."""
     conclusion = report.conclusion
-    if not report.may_be_custom or report.caveat or report.failed_start:
+    if not report.may_be_custom or conclusion.reason is Code.OLD_CODE or report.failed_start:
         return ()
     nodes = show_idle_nodes(conclusion.idle_nodes if with_nodes else ())
     return *nodes, build_answer_table(conclusion.answers, conclusion.findings), ""

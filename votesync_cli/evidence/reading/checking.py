@@ -71,8 +71,14 @@ def check_with_own_votes(
 
 
 def find_unanswered_of_run(run_evidence: RunEvidence, evidence: Evidence) -> list[UnansweredMessage]:
-    """Return the messages without an answer, except for those that were sent before this run began."""
-    began_at = run_evidence.began_at
+    """Return the messages without an answer, except for those that were sent before this run began.
+
+    If Compose has started the services, their run is opened only later, at the latest by `down`. It began with them.
+    """
+    opened_at = run_evidence.began_at
+    first_start = min((each.started_at for each in run_evidence.services if each.started_at), default=opened_at)
+    ends = [run.ended.timestamp() for run in run_evidence.earlier_runs if run.ended and run.started.timestamp() < opened_at]
+    began_at = min(opened_at, max([first_start, *ends]))
     unanswered = find_unanswered(evidence.histories, run_evidence.observed_at)
     return [message for message in unanswered if not 0 < message.sent_at < began_at]
 

@@ -20,6 +20,7 @@ from votesync_cli.evidence.votelog.outages import find_outages
 from votesync_cli.evidence.votelog.recording import ManualAction, Recording
 from votesync_cli.evidence.votelog.vote_stats import VoteStats
 from votesync_cli.notes import Note
+from votesync_cli.verify.answers import Question, Reply
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.verdict import Report, add_notes
 from votesync_cli.views.report.clients import ClientStats, ClientSummary, Overtaking
@@ -130,11 +131,13 @@ class RunReport:
 
     @property
     def shown_verdict(self) -> Report | None:
-        """The verdict without the rules that cannot apply to these nodes."""
+        """The verdict without the rules that cannot apply to these nodes, or that the slow test has replaced."""
         if self.verdict is None or self.has_votes:
             return self.verdict
         unchecked = self.verdict.unchecked
-        applicable = (row for row in self.verdict.verdicts if row.rule not in BUILT_IN_RULES or row not in unchecked)
+        writers = self.verdict.conclusion.get_reply(Question.WRITERS)
+        omitted = BUILT_IN_RULES if writers is Reply.NOT_TESTED else {*BUILT_IN_RULES, "one-writer"}
+        applicable = (row for row in self.verdict.verdicts if row.rule not in omitted or row not in unchecked)
         return add_notes(replace(self.verdict, verdicts=tuple(applicable)), Note(NO_VOTES_NOTE))
 
     @property
