@@ -5,8 +5,9 @@ After every step:
 1. A message that a start by votesync has removed from the file is in a file that the command has named.
 2. No copy repeats another, and an `up` that starts nothing stores nothing.
 3. Each line belongs to the run that wrote it.
-4. `verify` passes. It says that the nodes have written none of the file if, and only if, that is so. It remarks on a client's
-   numbers only after Compose, and then names a second run as a possible cause.
+4. `verify` passes, unless built-in nodes are stopped, or nothing shows that the user's have written all. It says that the nodes
+   have written none of the file if, and only if, that is so. It remarks on a client's numbers only after Compose, and then
+   names a second run as a possible cause.
 5. The displays open, deny no kill, and have the rounds whose logs were recorded.
 """
 
@@ -182,7 +183,13 @@ class Sequence:
             assert part.has_logs or message.run not in recorded, (message, part)
 
     def check_verify(self):
-        said = self.cli("verify", "--engine", self.engine)
+        if self.has_own_nodes:
+            is_recorded = self.lost_runs.isdisjoint(message.run for message in self.messages)
+            said = self.cli("verify", "--engine", self.engine, code=None)
+            assert re.findall("FAIL|probably not", said) == []
+            assert "PASS: " in said or self.is_idle or not (is_recorded and self.state == "running")
+        else:
+            said = self.cli("verify", "--engine", self.engine, code=3 if self.state == "stopped" else 0)
         if self.is_idle is False or (self.is_idle and self.run):
             assert ("have written none of the file" in said) == self.is_idle
         assert "send hello" not in said, "test messages do not belong in an operator's log"

@@ -23,10 +23,13 @@ from votesync_cli.cluster.project.compose.file import load
 from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.declared_file import IGNORED_NOTE
 from votesync_cli.errors import UsageError
+from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.runs import recorder
+from votesync_cli.operations.run_outcome import gather_facts
 from votesync_cli.operations.saving import create_service_files
+from votesync_cli.operations.verification import check_run
 from votesync_cli.verify.outcome import decide_outcome
-from votesync_cli.verify.run_facts import ChaosFacts, RunFacts
+from votesync_cli.verify.run_facts import ChaosFacts
 
 WRITER = {"image": "peer", "volumes": ["./data:/data"]}
 NODES = {"a": WRITER, "b": WRITER}
@@ -54,7 +57,7 @@ def lab(tmp_path, monkeypatch):
     return open_nodes(tmp_path, monkeypatch)
 
 
-def verify(lab, *words, code=0):
+def verify(lab, *words, code=3):
     return json.loads(votesync(lab.project.directory, "verify", "--json", *words, code=code).stdout.splitlines()[-1])
 
 
@@ -191,14 +194,16 @@ def test_a_format_of_the_users_is_no_mistake_also_after_down(lab, text):
     lab.change_all(state="exited", exit_code=0, may_finish=True)
     assert "All nodes have finished." in lab.run("wait")
     content = "9 bytes of binary data" if b"\0" in text else "3 lines"
-    assert f"No mistake found in {content}, whose order is not tested." in lab.run("verify", is_terminal=True)
+    said = lab.run("verify", "--no-color", code=3, is_terminal=True)
+    assert f"{content} in a format of your own" in said
+    assert said.endswith("Test whether one node writes at a time: votesync down votesync chaos --kinds slow")
     assert "table" not in lab.run("tail", "--no-follow", is_terminal=True)
     running = verify(lab)
     recorder.finish_run(lab, lab.project)
     lab.services.clear()
     (lab.project.directory / ".env").unlink()
     for row in running, verify(lab, "--run", "latest"):
-        assert (row["outcome"], row["failed"]) == ("order-not-tested", [])
+        assert (row["reason"], row["failed"]) == ("no-evidence", [])
         assert [each["answer"] for each in row["answers"]] == ["yes", *["not tested"] * 4]
 
 
@@ -246,7 +251,7 @@ def test_an_overlap_within_one_service_is_no_mutual_exclusion(lab, moments, is_c
 
 def test_on_a_terminal_the_questions_that_need_the_assignments_format_share_a_line(lab):
     lab.project.output.write_bytes(b"line\n" * 12)
-    shown = lab.run("verify", "--no-color", is_terminal=True)
+    shown = lab.run("verify", "--no-color", code=3, is_terminal=True)
     assert "Assignment's format? not tested 12 lines in a format of your own, so no messages are counted or sorted" in shown
     assert "Earliest time first?" not in shown
     assert len(verify(lab)["answers"]) == 5
@@ -254,7 +259,7 @@ def test_on_a_terminal_the_questions_that_need_the_assignments_format_share_a_li
 
 def test_a_binary_file_has_bytes_instead_of_lines(lab):
     lab.project.output.write_bytes(b"SQLite format 3\0\n\n")
-    assert verify(lab)["own_format"] == "18 bytes of binary data in a format of your own"
+    assert verify(lab)["answers"][-1]["evidence"].startswith("18 bytes of binary data in a format of your own")
 
 
 @pytest.mark.parametrize(
@@ -274,13 +279,14 @@ def test_another_format_at_the_usual_path_fails_with_the_line_that_declares_it(t
     line = "VOTESYNC_OUTPUT=shared_data/output.txt"
     assert (f"end of .env: {line}" in lab.run("verify", code=1)) == is_advised
     (tmp_path / ".env").write_text(f"{line}\n", "utf-8")
-    assert line not in lab.run("verify", code=0 if is_advised else 1)
+    assert line not in lab.run("verify", code=3 if is_advised else 1)
 
 
 def test_too_few_lines_keep_their_own_answer(lab):
     lab.project.output.write_bytes(b"line\n" * 12)
-    facts = RunFacts.from_json(verify(lab)["facts"])._replace(expected_messages=20)
-    assert decide_outcome(facts).own_format == ""
+    lab.change_all(state="exited", exit_code=0, may_finish=True)
+    said = lab.run("verify", "--messages", "20", code=1)
+    assert "Every message, once? no the nodes wrote 12 lines, and 20 were expected" in said
 
 
 def test_the_report_shows_the_lines_as_text_and_counts_no_messages(lab):
@@ -335,19 +341,21 @@ def test_wait_fails_if_a_node_has(lab):
 
 
 @pytest.mark.parametrize(
-    ("ending", "writes", "calm", "outcome"),
+    ("ending", "writes", "expected", "code", "reason"),
     [
-        ("finished", 12, None, "no-mistake"),
-        ("stalled", 12, None, "no-mistake"),
-        ("stalled", 12, 20, "not-finished"),
-        ("stalled", 2, None, "not-tested"),
+        pytest.param("finished", 12, None, 0, "passed", id="the nodes have exited"),
+        pytest.param("stalled", 12, None, 3, "done-or-hangs", id="they stay up"),
+        pytest.param("stalled", 12, 12, 0, "passed", id="they stay up, and the number of lines is known"),
+        pytest.param("stalled", 12, 20, 1, "hang", id="they stop too early"),
+        pytest.param("finished", 2, None, 3, "too-little-load", id="they write too little"),
     ],
 )
-def test_the_slow_test_passes_nodes_that_need_not_exit(lab, ending, writes, calm, outcome):
+def test_the_slow_test_passes_nodes_that_need_not_exit(lab, ending, writes, expected, code, reason):
     lab.project.output.write_bytes(b"line\n" * 12)
     chaos = ChaosFacts(ending, "delay", writes, minimum=10, required_delays=5, tested_writes=writes, delays_writes=True)
-    facts = RunFacts.from_json(verify(lab)["facts"])._replace(chaos=chaos._replace(calm_messages=calm))
-    assert decide_outcome(facts).outcome == outcome
+    facts = gather_facts(*check_run(find_project_evidence(lab.project, lab)))
+    conclusion = decide_outcome(facts._replace(chaos=chaos, expected_messages=expected))
+    assert (conclusion.result.exit_code, conclusion.reason) == (code, reason)
 
 
 @pytest.mark.parametrize(

@@ -56,10 +56,15 @@ def test_the_first_failure_comes_first_also_after_down(lab, ends, order):
     lab.write(ROUNDS)
     for name, moment in ends.items():
         end(lab, name, moment, [f"KeyError: {name}"])
-    texts = [fail_up(lab), start_watch(lab)(200), lab.run("verify")]
+    texts = [fail_up(lab), start_watch(lab)(200), lab.run("verify", code=1)]
     recorder.finish_run(lab, lab.project)
     lab.services.clear()
-    for said in (*texts, lab.run("verify"), lab.run("verify", "--run", "latest"), lab.run("tail", "--event", "round")):
+    for said in (
+        *texts,
+        lab.run("verify", code=1),
+        lab.run("verify", "--run", "latest", code=1),
+        lab.run("tail", "--event", "round"),
+    ):
         places = {name: said.index(f"{name} | KeyError: {name}") for name in ends}
         assert sorted(places, key=places.get) == order
         assert ("not known whether node1 or client0 failed first" in said) == (order[0] == "node1")
@@ -138,25 +143,25 @@ def test_nodes_with_the_same_exit_code_share_a_sentence_whatever_they_printed(la
     lab.write(ROUNDS)
     end(lab, "node1", 100, TRACEBACK)
     end(lab, "node0", 101)
-    assert "Nodes 0 and 1 have ended with exit code 1. Node 1 printed NameError" in lab.run("verify")
+    assert "Nodes 0 and 1 have ended with exit code 1. Node 1 printed NameError" in lab.run("verify", code=1)
 
 
 def test_verify_says_whether_the_clients_run_or_have_failed(lab):
     lab.write(ROUNDS)
     end(lab, "client0", 100, code=0)
-    assert "Not finished: client1 is still running." in lab.run("verify")
-    assert "Not finished: client1 is still running." in lab.run("report")
+    assert "INCONCLUSIVE: client1 is still running." in lab.run("verify", code=3)
+    assert "INCONCLUSIVE: client1 is still running." in lab.run("report")
     assert "still running" not in lab.run("who")
     end(lab, "client1", 100, TRACEBACK)
-    piped = votesync(lab.project.directory, "verify", quotes_errors=True)
+    piped = votesync(lab.project.directory, "verify", code=1, quotes_errors=True)
     assert "client1 printed NameError" in piped.stdout
-    assert piped.stdout.endswith("(6 blocks in 3 rounds).\nNot finished: client1 crashed.\n")
+    assert "\nFAIL: client1 crashed.\n" in piped.stdout
     assert ("Traceback" in piped.stdout, "Traceback" in piped.stderr) == (True, False)
-    as_json = votesync(lab.project.directory, "verify", "--json", quotes_errors=True)
+    as_json = votesync(lab.project.directory, "verify", "--json", code=1, quotes_errors=True)
     assert '"failed_clients":1' in as_json.stdout.replace(" ", "")
     assert "client1 printed NameError" in as_json.stdout
-    assert "Traceback" in as_json.stderr
-    assert "client0" not in lab.run("verify")
+    assert as_json.stderr == ""
+    assert "client0" not in lab.run("verify", code=1)
 
 
 def test_a_deadlock_is_named_once_and_again_after_progress(lab):
@@ -195,7 +200,7 @@ def test_a_client_that_exits_with_0_after_its_thread_has_died_is_named(lab):
     lab.write(ROUNDS)
     end(lab, "client0", 100, UNCAUGHT, code=0)
     assert "client0 | NameError" in start_watch(lab)(200)
-    assert "client0 | NameError" in lab.run("verify")
+    assert "client0 | NameError" in lab.run("verify", code=3)
 
 
 @pytest.mark.parametrize("name", ["node1", "client1"])
@@ -205,7 +210,7 @@ def test_a_restart_policy_neither_hides_an_error_nor_repeats_it(lab, name):
     take_news = start_watch(lab)
     lab.change(name, restarts=1, started_at=60)
     assert f"{name} | NameError" in take_news(61)
-    assert f"{name} | NameError" in lab.run("verify")
+    assert f"{name} | NameError" in lab.run("verify", code=3)
     lab.change(name, restarts=2, started_at=62, state="restarting")
     assert take_news(63) == ""
 
@@ -224,7 +229,7 @@ def test_a_node_that_was_started_again_after_an_error_is_named_in_the_first_answ
     end(lab, "client1", 100, code=0)
     lab.printed["node1"] = lines
     lab.change("node1", restarts=1)
-    printed = votesync(lab.project.directory, "verify", "--json", quotes_errors=True).stdout
+    printed = votesync(lab.project.directory, "verify", "--json", code=0 if answer == "yes" else 3, quotes_errors=True).stdout
     running = json.loads(printed.splitlines()[-1])["answers"][0]
     assert running["answer"] == answer
     assert ("NameError" in running["evidence"]) == (answer != "yes")
@@ -247,7 +252,7 @@ def test_only_the_ends_of_a_long_log_are_read(lab):
 def test_verify_finds_an_error_in_the_middle_of_a_long_log(lab):
     lab.write(ROUNDS[:2], answered=2)
     lab.printed["node1"] = [*["waiting"] * 6000, *UNCAUGHT, *["waiting"] * 6000]
-    assert "Node 1 printed NameError" in lab.run("verify")
+    assert "Node 1 printed NameError" in lab.run("verify", code=3)
 
 
 def test_without_histories_a_file_that_does_not_grow_is_named(lab):
@@ -272,7 +277,7 @@ def test_a_run_that_has_only_exit_codes_still_names_its_nodes(lab):
     end(lab, "node1", 100, TRACEBACK)
     file = recorder.finish_run(lab, lab.project).path / store.RUN_FILE
     file.write_text(json.dumps({key: value for key, value in store.read_json(file).items() if key != "services"}), "utf-8")
-    assert "Node 1 has ended with exit code 1. Node 1 printed NameError" in lab.run("verify", "--run", "latest")
+    assert "Node 1 has ended with exit code 1. Node 1 printed NameError" in lab.run("verify", "--run", "latest", code=1)
 
 
 @pytest.mark.parametrize(("start", "is_earlier"), [(-1, False), (5, True), (15, True)])

@@ -39,6 +39,12 @@ def read_refusal():
     return caught.value.hint
 
 
+def verify(directory, code):
+    """Return the result, which is on stdout, or with exit code 2 the refusal."""
+    done = votesync(directory, "verify", "--engine", "local", code=code)
+    return done.stderr if code == 2 else done.stdout
+
+
 def list_lines(text):
     return re.findall(r"(?m)^ +(VOTESYNC_OUTPUT=.*)$", text)
 
@@ -82,7 +88,7 @@ def test_a_file_is_not_offered_for_being_new(tmp_path, name):
 
 def test_verify_does_not_offer_a_new_file_either(tmp_path):
     write_project(tmp_path, [".:/app"], ["shared_data/notes.txt", "requirements.txt"])
-    refusal = votesync(tmp_path, "verify", "--engine", "local", code=3).stderr
+    refusal = votesync(tmp_path, "verify", "--engine", "local", code=3).stdout
     assert list_lines(refusal) == ["VOTESYNC_OUTPUT=shared_data/visits.log"]
 
 
@@ -104,9 +110,9 @@ def test_a_file_that_the_nodes_mount_on_its_own_is_offered_before_the_steps(tmp_
 def test_a_file_of_a_containers_user_is_offered_with_a_line_that_is_accepted(tmp_path, name, code):
     write_project(tmp_path, [f"./{name.partition('/')[0]}:/out"], [name])
     os.chown(tmp_path / name, 4321, 4321)
-    (line,) = list_lines(votesync(tmp_path, "verify", "--engine", "local", code=code).stderr)
+    (line,) = list_lines(verify(tmp_path, code))
     (tmp_path / ".env").write_text(line, "utf-8")
-    assert "has 1 line in a format of your own" in votesync(tmp_path, "verify", "--engine", "local").stdout
+    assert "1 line in a format of your own" in verify(tmp_path, 3)
 
 
 @AS_ROOT
@@ -121,7 +127,7 @@ def test_a_database_is_offered_without_its_companions(tmp_path):
 def test_a_file_with_messages_beside_the_usual_one_is_offered(tmp_path):
     write_project(tmp_path, ["./shared_data:/out"], ["shared_data/notes.txt"])
     (tmp_path / "shared_data" / "saida.txt").write_bytes(file_of(good_rounds(1)))
-    refusal = votesync(tmp_path, "verify", "--engine", "local", code=3).stderr
+    refusal = votesync(tmp_path, "verify", "--engine", "local", code=3).stdout
     assert list_lines(refusal) == ["VOTESYNC_OUTPUT=shared_data/saida.txt"]
 
 
@@ -137,9 +143,9 @@ def test_a_file_with_messages_beside_the_usual_one_is_offered(tmp_path):
 def test_an_error_says_that_the_value_is_from_the_shell(tmp_path, monkeypatch, volumes, value, code):
     write_project(tmp_path, volumes)
     (tmp_path / ".env").write_text(f"VOTESYNC_OUTPUT={value}\n", "utf-8")
-    assert "shell" not in votesync(tmp_path, "verify", "--engine", "local", code=code).stderr.replace(str(tmp_path), "")
+    assert "shell" not in verify(tmp_path, code).replace(str(tmp_path), "")
     monkeypatch.setenv("VOTESYNC_OUTPUT", value)
-    assert "shell's" in votesync(tmp_path, "verify", "--engine", "local", code=code).stderr
+    assert "shell's" in verify(tmp_path, code)
 
 
 def test_an_empty_file_is_said_to_be_named_by_the_shell(tmp_path, monkeypatch):

@@ -167,7 +167,7 @@ def write_round(lab, *blocks):
 )
 def test_tail_marks_the_rounds_that_verify_calls_unsorted(lab, first, second, verify_code, marks):
     write_round(lab, first, second)
-    lab.run("verify", code=verify_code)
+    lab.run("verify", "--messages", "2", code=verify_code)
     assert lab.run("tail", "--no-follow", "--event", "round").count("not sorted") == marks
     assert lab.run("tail", "--no-follow", "--event", "round", "--plain").count("not sorted") == marks
 

@@ -23,16 +23,20 @@ def write_project(directory, compose):
     [
         (COMPOSE + NODE.format("client_1", 1), "ID 1 is already used"),
         (COMPOSE.replace("ID: ", "ID: node"), "its ID is 'node1'"),
-        (COMPOSE.replace("./shared_data:/shared", ".:/app"), "in no directory of this machine"),
         ("include: [nodes.yml]\n", "`include`"),
         (COMPOSE.replace(":/shared", ":/app/shared"), "Mutual exclusion was not checked"),
     ],
 )
-def test_verify_checks_the_file_and_says_what_it_left_out(tmp_path, compose, note):
+def test_verify_says_what_it_cannot_check_and_blames_nobody(tmp_path, compose, note):
     write_project(tmp_path, compose)
+    assert note in " ".join(votesync(tmp_path, "verify", "--engine", "local", code=3).stdout.split())
+
+
+def test_verify_checks_only_the_text_of_a_file_that_is_not_where_the_nodes_write(tmp_path):
+    write_project(tmp_path, COMPOSE.replace("./shared_data:/shared", ".:/app"))
     printed = " ".join(votesync(tmp_path, "verify", "--engine", "local").stdout.split())
-    assert "1 block in 1 round" in printed
-    assert note in printed
+    assert "in no directory of this machine" in printed
+    assert printed.endswith("only the text was checked.")
 
 
 @pytest.mark.parametrize("volumes", ["'shared:/shared'", "'.:/app:ro'", "'.:/app', 'shared:/shared'", "./other:/other", ""])
@@ -40,7 +44,7 @@ def test_verify_does_not_pass_a_file_that_the_nodes_cannot_write(tmp_path, volum
     compose = COMPOSE.replace("./shared_data:/shared", volumes).replace("PEERS:", "SHARED_DIR: /shared, PEERS:")
     write_project(tmp_path, compose + "volumes: {shared: {}}\n")
     assert "in no directory of this machine" in votesync(tmp_path, "verify", "--engine", "local", code=2).stderr
-    assert "1 block in 1 round" in votesync(tmp_path, "verify", "shared_data/output.txt", "--engine", "local").stdout
+    assert "1 message of one" in votesync(tmp_path, "verify", "shared_data/output.txt", "--engine", "local", code=3).stdout
 
 
 def test_verify_reports_a_damaged_generated_file(tmp_path):

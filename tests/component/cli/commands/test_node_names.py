@@ -30,8 +30,8 @@ def lab(tmp_path, monkeypatch):
 @pytest.mark.parametrize(
     ("command", "code", "sentence"),
     [
-        ("verify", 0, "sync2 has ended with exit code 1. sync2 printed NameError"),
-        ("verify", 0, "sync2 entered the critical section while sync1 was in it"),
+        ("verify", 1, "sync2 has ended with exit code 1. sync2 printed NameError"),
+        ("verify", 1, "sync2 entered the critical section while sync1 was in it"),
         ("tail --no-follow", 0, "sync2 has ended with exit code 1."),
         ("timeline --plain", 0, "sync1 is in the critical section"),
         ("who", None, "sync2 entered its critical section"),
@@ -55,10 +55,10 @@ def test_the_timeline_notes_an_overlap_that_fails_no_rule(lab):
     assert '"violation"' not in lab.run("timeline", "--json")
 
 
-@pytest.mark.parametrize("command", ["verify", "verify --run latest", "tail --run latest"])
-def test_so_does_a_recorded_run(lab, command):
+@pytest.mark.parametrize(("command", "code"), [("verify", 1), ("verify --run latest", 1), ("tail --run latest", 0)])
+def test_so_does_a_recorded_run(lab, command, code):
     lab.remove_all()
-    said = lab.run(*command.split())
+    said = lab.run(*command.split(), code=code)
     assert "sync2 has ended with exit code 1." in said
     assert not re.search(r"[Nn]odes? \d", said)
 

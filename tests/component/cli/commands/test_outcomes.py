@@ -1,5 +1,6 @@
 """What `verify` and `report` say that a run of the user's nodes has shown: on a terminal, in JSON and in a pipe."""
 
+import html
 import json
 import os
 import re
@@ -11,13 +12,13 @@ import pytest
 from tests.support.cli import votesync
 from tests.support.memory_engine import MemoryContainers
 from tests.support.printing_nodes import NODE, ROUNDS, TRACEBACK, start_project
+from tests.support.stored_verdicts import store_failure, store_observations
 from tests.support.verify_builders import blocks, file_of
 from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.evidence.reading import networks
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.runs.starts import Start
-from votesync_cli.evidence.runs.verdicts import RunVerdict, make_failure_row, write_verdict
-from votesync_cli.verify.answers import TITLES, read_answers
+from votesync_cli.verify.answers import TITLES, Code, Finding, Question, read_answers
 from votesync_cli.views.timeline.page import describe_verdict
 
 CLIENT = "  client{0}: {{image: a, x-votesync: {{role: client}}}}\n"
@@ -80,69 +81,105 @@ def set_up_run(lab, content, states, seconds_since_write=100):
 
 
 RUNS = {
-    "a correct solution": (GOOD, {}, 0, "no-mistake", "6 messages, 3 from each of 2 clients, without a gap"),
-    "the clients always send 1": (re.sub(rb": \d\n", b": 1\n", GOOD), {}, 0, "no-mistake", "not consecutive"),
-    "a lock writes each message alone": (WITHOUT_VOTING, {}, 0, "order-not-tested", "That is normal for a lock"),
-    "all clients send one time": (file_of([[(0, "0", 7, "1"), (1, "1", 7, "1")]]), {}, 0, "order-not-tested", "the same time"),
-    "the messages are translated": (GOOD.replace(b"time:", b"tempo"), {}, 0, "order-not-tested", "no message has the form"),
-    "a client never exits": (GOOD, RUNNING, 0, "not-finished", "If they have more to send, the run hangs"),
-    "a deadlock within a round": (blocks(ROUNDS[0][0]), RUNNING, 1, "not-finished", "ends within a round"),
-    "a node has crashed": (GOOD, CRASHED, 0, "not-finished", "node1 crashed"),
-    "the user has stopped a client": (GOOD, {"client0": {"exit_code": 143}}, 0, "not-finished", "client0 was stopped"),
-    "the nodes never flush": (b"", {}, 3, "not-tested", "the nodes have written nothing"),
-    "a round is lost": (file_of(ROUNDS[::2]), {}, 0, "possible-mistake", "messages may be missing"),
-    "no separators": (WITHOUT_SEPARATORS, {}, 1, "order-not-tested", "could not test the order"),
-    "empty lines": (GOOD.replace(b"#\n", b"#\n\n"), {}, 1, "no-mistake", "The format differs"),
-    "a format of its own": (b"node 1 wrote 1\nnode 0 wrote 1\n", {}, 1, "order-not-tested", "2 lines, but only messages"),
-    "two nodes write at once": (MIXED, {}, 1, "mistake", "the lines of two messages are mixed"),
-    "a message lacks its second line": (GOOD + b"Container 1 \n" + b"#" * 56 + b"\n", {}, 1, "mistake", "is broken"),
-    "one message lacks its first line": (GOOD.replace(b"Container 1 \n", b"", 1), {}, 1, "mistake", "is broken"),
-    "only the separators arrive": ((b"#" * 56 + b"\n") * 3, {}, 1, "mistake", "is broken"),
-    "a title above the rounds": (b"Lab 3\n" + GOOD, {}, 1, "no-mistake", "The format differs"),
-    "a title above each round": (TITLED_ROUNDS, {}, 1, "order-not-tested", "could not test the order"),
-    "separators begin the rounds": (LEADING_SEPARATORS, RUNNING, 1, "not-finished", "either done or hangs"),
-    "the last message is overwritten": (OVERWRITTEN, {}, 1, "possible-mistake", "may have overwritten"),
-    "one client's last message is lost": (file_of([*ROUNDS[:2], ROUNDS[2][:1]]), {}, 0, "no-mistake", "really sent fewer"),
-    "the first round is lost": (file_of(ROUNDS[1:]), {}, 0, "no-mistake", "earlier ones may be missing"),
-    "one node never writes": (file_of([rows[:1] for rows in ROUNDS]), {}, 0, "possible-mistake", "messages of only 1"),
+    "a correct solution": (GOOD, {}, 0, "passed", "6 messages, 3 from each of 2 clients, without a gap"),
+    "the clients always send 1": (re.sub(rb": \d\n", b": 1\n", GOOD), {}, 3, "no-evidence", "not consecutive"),
+    "a lock writes each message alone": (WITHOUT_VOTING, {}, 0, "passed", "That is normal for a lock"),
+    "all clients send one time": (file_of([[(0, "0", 7, "1"), (1, "1", 7, "1")]]), {}, 3, "no-evidence", "the same time"),
+    "the messages are translated": (GOOD.replace(b"time:", b"tempo"), {}, 3, "no-evidence", "no message has the form"),
+    "a client never exits": (GOOD, RUNNING, 3, "done-or-hangs", "votesync verify --messages 6"),
+    "a deadlock within a round": (blocks(ROUNDS[0][0]), RUNNING, 1, "hang", "ends within a round"),
+    "a node has crashed": (GOOD, CRASHED, 1, "crash", "node1 crashed"),
+    "the user has stopped a client": (GOOD, {"client0": {"exit_code": 143}}, 3, "stopped", "client0 was stopped"),
+    "the user has paused a node": (blocks(ROUNDS[0][0]), RUNNING | {"node1": {"state": "paused"}}, 3, "stopped", "node1 was"),
+    "the nodes never flush": (b"", {}, 3, "empty-file", "the nodes have written nothing"),
+    "a round is lost": (file_of(ROUNDS[::2]), {}, 3, "possible-loss", "messages may be missing"),
+    "a round is not sorted": (UNSORTED, {}, 1, "broken-rule", "a round is not sorted by timestamp"),
+    "no separators": (WITHOUT_SEPARATORS, {}, 1, "other-format", "the file has no rounds, so there is nothing to sort"),
+    "empty lines": (GOOD.replace(b"#\n", b"#\n\n"), {}, 1, "other-format", "line 6: an empty line"),
+    "a format of its own": (b"node 1 wrote 1\nnode 0 wrote 1\n", {}, 1, "other-format", "2 lines, but only messages"),
+    "two nodes write at once": (MIXED, {}, 1, "broken-rule", "the lines of two messages are mixed"),
+    "a message lacks its second line": (GOOD + b"Container 1 \n" + b"#" * 56 + b"\n", {}, 1, "broken-rule", "is broken"),
+    "one message lacks its first line": (GOOD.replace(b"Container 1 \n", b"", 1), {}, 1, "broken-rule", "is broken"),
+    "only the separators arrive": ((b"#" * 56 + b"\n") * 3, {}, 1, "broken-rule", "is broken"),
+    "a title above the rounds": (b"Lab 3\n" + GOOD, {}, 1, "other-format", "line 1: not a message"),
+    "a title above each round": (TITLED_ROUNDS, {}, 1, "other-format", "Earliest time first? not tested"),
+    "separators begin the rounds": (LEADING_SEPARATORS, RUNNING, 1, "other-format", "a separator without a message before it"),
+    "the last message is overwritten": (OVERWRITTEN, {}, 1, "other-format", "may have overwritten"),
+    "one client's last message is lost": (file_of([*ROUNDS[:2], ROUNDS[2][:1]]), {}, 3, "done-or-hangs", "really sent fewer"),
+    "the first round is lost": (file_of(ROUNDS[1:]), {}, 3, "no-evidence", "earlier ones may be missing"),
+    "one node never writes": (file_of([rows[:1] for rows in ROUNDS]), {}, 3, "possible-loss", "messages of only 1"),
 }
 
 
-@pytest.mark.parametrize(("content", "states", "code", "outcome", "words"), RUNS.values(), ids=RUNS)
-def test_the_json_the_terminal_and_the_report_have_the_same_outcome(lab, content, states, code, outcome, words):
+def simplify(text):
+    """Return a text on one line and without its seconds, since a stall gets longer from one command to the next."""
+    return re.sub(r"\d+s\b", "", " ".join(text.split()))
+
+
+def read_reports(lab):
+    """Return what `report` prints, and the texts of its Markdown and of its page."""
+    said = lab.run("report", "--markdown", "run.md", "--html", "run.html")
+    markdown, page = ((lab.project.directory / name).read_text("utf-8") for name in ("run.md", "run.html"))
+    return said, re.sub(r"\\|\*\*|```", "", markdown), html.unescape(re.sub("<[^>]*>", " ", page.replace("</strong>", "")))
+
+
+@pytest.mark.parametrize(("content", "states", "code", "reason", "words"), RUNS.values(), ids=RUNS)
+def test_every_display_has_the_same_result_and_next_step(lab, content, states, code, reason, words):
     set_up_run(lab, content, states)
     totals = read_totals(lab, code)
-    assert totals["outcome"] == outcome
-    assert words in totals["outcome_sentence"]
-    said = show(lab, code=code)
-    assert words in said
-    assert ADVICE not in said, "starting over would give the same result"
-    assert words in show(lab, "report")
-    for display in said, show(lab, "report"), lab.run("verify", code=code):
+    assert totals["reason"] == reason
+    assert totals["verdict"] == {0: "PASS", 1: "FAIL", 3: "INCONCLUSIVE"}[code]
+    ending = simplify(f"{totals['sentence']} {totals['next_step']}")
+    piped = votesync(lab.project.directory, "verify", code=code).stdout
+    for display in map(simplify, (show(lab, code=code), piped, show(lab, "report"))):
+        assert words in display
+        assert ADVICE not in display, "starting over would give the same result"
+        assert ending in display
         for answer in read_answers(totals["answers"]):
-            evidence = re.split(r"\d+s\b", answer.evidence)[0]  # a stall gets longer from one command to the next
-            assert f"{TITLES[answer.question]} {answer.answer} {evidence}" in display
+            assert simplify(f"{TITLES[answer.question]} {answer.answer} {answer.evidence}") in display
+    assert simplify(piped).endswith(ending)
+    for report in read_reports(lab):
+        assert ending in simplify(report)
+    on_page = describe_verdict([totals])
+    assert on_page["verdict"] == totals["verdict"]
+    assert on_page["text"] == totals["sentence"]
+    assert len(on_page["answers"]) == 5
 
 
-def test_a_pipe_ends_with_what_the_rules_do_not_show(lab):
-    lab.project.output.write_bytes(file_of(ROUNDS[::2]))
-    assert votesync(lab.project.directory, "verify").stdout.splitlines()[-1] == "Possible mistake: messages may be missing."
+def test_the_json_needs_nothing_from_stderr(lab):
+    set_up_run(lab, GOOD, RUNNING | CRASHED)
+    done = votesync(lab.project.directory, "verify", "--json", code=1)
+    assert done.stderr == ""
+    assert "exit code 1" in " ".join(json.loads(done.stdout.splitlines()[-1])["notes"])
 
 
-def test_a_report_in_markdown_does_not_begin_with_a_pass_after_a_crash(lab):
-    set_up_run(lab, GOOD, CRASHED)
-    lab.run("report", "--markdown", "run.md")
-    assert "**FAIL.** Not finished." in (lab.project.directory / "run.md").read_text("utf-8")
+def observe_two_writers(lab):
+    """Store what the slow test keeps with a run in which it has seen two writers."""
+    steps = [("0.10 s node0", "opened the file"), ("0.25 s node1", "wrote <b>`x`")]
+    finding = Finding.of(Question.WRITERS, Code.TWO_WRITERS, "node1 wrote while node0 was held", steps)
+    store_observations(store.current_run(lab.project).path, finding)
+
+
+def test_verify_and_the_report_show_the_last_steps_of_two_writers(lab):
+    lab.project.output.write_bytes(GOOD)
+    observe_two_writers(lab)
+    for display in map(simplify, (show(lab, code=1), *read_reports(lab))):
+        assert "FAIL: node1 wrote while node0 was held." in display
+        assert "The last steps of the two nodes were: 0.10 s node0 | opened the file 0.25 s node1 | wrote <b>" in display
+    assert "<b>`x`" not in (lab.project.directory / "run.html").read_text("utf-8")
+
+
+def test_no_display_of_two_writers_says_that_they_were_not_checked(lab):
+    lab.project.output.write_bytes(UNSORTED)
+    observe_two_writers(lab)
+    lab.printed["node0"] = [f"ENTER {time.time()}", f"LEAVE {time.time()}"]
+    for display in show(lab, code=1), *read_reports(lab), json.dumps(read_totals(lab, 1)["notes"]):
+        assert re.findall(r"(?i)(?:one-writer|exclusion was)\W*not checked|not checked: one-writer", display) == []
 
 
 def test_separators_that_begin_the_rounds_are_named_as_the_cause_of_an_open_round(lab):
     set_up_run(lab, LEADING_SEPARATORS, RUNNING)
     assert "Write each one after its round" in show(lab, code=1)
-
-
-def test_the_broken_rules_are_named_in_the_json(lab):
-    set_up_run(lab, UNSORTED, {})
-    assert read_totals(lab, 1)["facts"]["file"]["broken_rules"] == {"order": "a round is not sorted by timestamp"}
 
 
 def test_mixed_lines_are_not_taken_for_a_gap_in_a_clients_numbers(lab):
@@ -155,46 +192,18 @@ def test_a_file_without_separators_fails_only_complete(lab):
     assert read_totals(lab, 1)["failed"] == ["complete"]
 
 
-PAGES = {
-    "a correct solution": (GOOD, {}, 0, "PASS", "No mistake found."),
-    "a correct lock": (WITHOUT_VOTING, {}, 0, "PASS", "No mistake found, and there are no rounds to sort."),
-    "no separators": (
-        WITHOUT_SEPARATORS,
-        {},
-        1,
-        "INCONCLUSIVE",
-        "The format differs, and this run could not test the order and the writers.",
-    ),
-    "a round is lost": (file_of(ROUNDS[::2]), {}, 0, "INCONCLUSIVE", "Possible mistake: messages may be missing."),
-    "one client has fewer messages": (
-        file_of([*ROUNDS[:2], ROUNDS[2][:1]]),
-        {},
-        0,
-        "INCONCLUSIVE",
-        "The run is either done or hangs: 5 messages, 2 to 3 from each of 2 clients."
-        " Check that some clients have really sent fewer.",
-    ),
-    "a node has crashed": (GOOD, CRASHED, 0, "FAIL", "Not finished: node1 crashed."),
-}
-
-
-@pytest.mark.parametrize(("content", "states", "code", "word", "text"), PAGES.values(), ids=PAGES)
-def test_the_page_has_a_tick_only_for_a_success(lab, content, states, code, word, text):
-    set_up_run(lab, content, states)
-    verdict = describe_verdict([read_totals(lab, code)])
-    assert verdict["verdict"] == word
-    assert verdict["text"] == text
-    assert len(verdict["answers"]) == 5
-
-
 @pytest.mark.parametrize(
-    ("states", "outcome"),
-    [pytest.param(RUNNING, "not-finished", id="a deadlock at once"), pytest.param({}, "not-tested", id="a wrong path")],
+    ("states", "code", "reason"),
+    [
+        pytest.param(RUNNING, 1, "hang", id="a deadlock at once"),
+        pytest.param(CRASHED, 1, "crash", id="a crash at once"),
+        pytest.param({}, 3, "empty-file", id="a wrong path"),
+    ],
 )
-def test_a_run_without_a_file_has_an_outcome_too(lab, states, outcome):
+def test_a_run_without_a_file_has_a_result_too(lab, states, code, reason):
     set_up_run(lab, None, states)
-    assert read_totals(lab, 3)["outcome"] == outcome
-    assert "nodes have written nothing to the file" in show(lab, code=3)
+    assert read_totals(lab, code)["reason"] == reason
+    assert "nodes have written nothing to the file" in show(lab, code=code)
     assert "`votesync verify` shows" in show(lab, "report", code=3)
 
 
@@ -202,7 +211,7 @@ def test_a_broken_rule_is_the_first_line_and_gets_no_advice_on_hangs(lab):
     set_up_run(lab, UNSORTED, RUNNING)
     said = show(lab, code=1)
     assert said.startswith("shared_data/output.txt violates order (2 messages in 1 round).")
-    assert said.endswith("Mistake found.")
+    assert said.endswith("FAIL: a round is not sorted by timestamp.")
     assert "SERVICE" not in said
     assert "a round is not sorted by timestamp" in show(lab, "report")
     assert "deadlock" not in show(lab, "report")
@@ -221,14 +230,14 @@ def test_a_calm_run_without_a_mistake_leads_to_the_test_with_slow_nodes_also_aft
         "QUESTION               ANSWER      EVIDENCE",
         "Starts and runs?       yes         2 clients finished",
         "Every message, once?   yes         6 messages, 3 from each of 2 clients, without",
-        "                                   a gap in their numbers. Check that they sent",
-        "                                   no more",
+        "                                   a gap in their numbers",
         "One writer at a time?  not tested  two writers show only in the test with slow",
         "                                   nodes",
         "Earliest time first?   yes         3 rounds are sorted by timestamp",
         "Assignment's format?   yes         the file has only messages and separators",
         "",
-        "No mistake found.",
+        "PASS: 2 clients finished; 6 messages, 3 from each of 2 clients, without a gap in",
+        "their numbers.",
         "The run was calm, so a wrong vote can pass by luck. Test with slow nodes:",
         "  votesync chaos --kinds slow --fresh",
     ]
@@ -252,35 +261,38 @@ def test_a_lock_with_or_without_enter_lines_leads_to_the_test_with_slow_nodes(la
     assert "Test with slow nodes" in show(lab)
 
 
-def test_a_pipe_and_strict_keep_the_table_of_all_rules(lab):
+def test_strict_needs_the_test_with_slow_nodes(lab):
     lab.project.output.write_bytes(GOOD)
-    assert lab.run("verify").endswith("passes 4 of 11 rules; 7 were not checked (6 blocks in 3 rounds).")
-    assert "agreement NOT CHECKED" in lab.run("verify", "--strict", "--no-color", code=3, is_terminal=True)
+    said = lab.run("verify", "--strict", code=3)
+    assert "INCONCLUSIVE: two writers show only in the test with slow nodes" in said
+    assert said.endswith("votesync chaos --kinds slow --fresh")
 
 
-def test_idle_clients_are_not_called_a_hang(lab):
+def test_idle_clients_pass_once_the_number_of_messages_is_known(lab):
     set_up_run(lab, GOOD, RUNNING)
-    assert "Starts and runs? not tested some clients still run, but" in show(lab)
-    assert "The run is either done or hangs." in show(lab)
+    assert "Starts and runs? not tested the nodes wrote 6 messages, and then stopped" in show(lab, code=3)
+    assert "FAIL: the run hangs" in lab.run("verify", "--messages", "8", code=1)
+    assert "PASS: " in lab.run("verify", "--messages", "6")
 
 
 def test_a_file_that_stops_after_a_node_was_killed_is_not_called_a_hang(lab):
     set_up_run(lab, GOOD, RUNNING | {"node1": {"state": "exited", "exit_code": 137}})
-    assert read_totals(lab)["outcome_sentence"].startswith("Not finished: node1 was killed or stopped, and nothing was written")
+    assert read_totals(lab, 3)["sentence"].startswith("INCONCLUSIVE: node1 was killed or stopped, and nothing was written")
 
 
 def test_a_file_that_still_grows_gets_no_word_of_a_hang(lab):
     set_up_run(lab, GOOD, RUNNING, seconds_since_write=-1000)  # in the future, so that it stays new on a busy machine
-    assert re.findall("hang|deadlock|not grown|SERVICE", show(lab)) == []
+    assert re.findall("hang|deadlock|not grown|SERVICE", show(lab, code=3)) == []
 
 
 def test_a_hang_after_an_error_shows_the_user_s_frames_instead_of_the_table(lab):
     set_up_run(lab, GOOD, RUNNING)
     frame = ['  File "/usr/lib/python3.12/threading.py", line 1075, in _bootstrap_inner', "    self.run()"]
     lab.printed["node1"] = ["Exception in thread Thread-1 (serve):", TRACEBACK[0], *frame, *TRACEBACK[1:]]
-    lines = list_lines(lab)
-    assert lines[lines.index("") - 4 : lines.index("")] == [
+    lines = [re.sub(r"\d+s,", "100s,", line) for line in list_lines(lab, 3)]
+    assert lines[lines.index("") - 5 : lines.index("")] == [
         "Node 1 printed NameError: name 'x' is not defined",
+        "output.txt has not grown for 100s, although clients run.",
         "  node1 | Traceback (most recent call last):",
         '  node1 |   File "node.py", line 3',
         "  node1 | NameError: name 'x' is not defined",
@@ -307,25 +319,23 @@ def test_a_wrong_separator_does_not_hide_an_unsorted_round(lab):
 def test_a_dead_thread_is_not_hidden_by_clients_that_have_finished(lab):
     lab.project.output.write_bytes(GOOD)
     lab.printed["node1"] = ["Exception in thread Thread-1 (serve):", *TRACEBACK]
-    assert "Starts and runs? probably not a node has had an uncaught error" in show(lab)
-    assert show(lab).endswith("Possible mistake.")
+    assert "Starts and runs? probably not a node has had an uncaught error" in show(lab, code=3)
+    assert read_totals(lab, 3)["reason"] == "traceback"
 
 
-@pytest.mark.parametrize(("content", "code"), [(GOOD, 0), (UNSORTED, 1)], ids=["good", "unsorted"])
-def test_after_a_start_that_was_rolled_back_the_old_file_tests_nothing(lab, content, code):
-    """The exit code is about the file, whereas the outcome is about the current code, which has written none of it."""
+@pytest.mark.parametrize("content", [GOOD, UNSORTED], ids=["good", "unsorted"])
+def test_a_start_that_was_rolled_back_fails_whatever_the_old_file_has(lab, content):
     lab.project.output.write_bytes(content)
     roll_back(lab)
-    assert read_totals(lab, code)["outcome"] == "not-tested"
-    for said in (show(lab, code=code), lab.run("verify", code=code)):
+    assert read_totals(lab, 1)["reason"] == "failed-start"
+    for said in (show(lab, code=1), lab.run("verify", code=1)):
+        assert said.startswith("FAIL: the last start has failed")
         assert f"is from an earlier start. Fix the cause of that failure first. {ADVICE}" in said
-    assert show(lab, code=code).startswith("Not tested. The last start has failed")
 
 
 def test_after_a_rollback_wait_says_the_same_as_verify(lab):
     roll_back(lab)
-    assert show(lab, "wait", code=1).startswith("votesync: Not tested. The last start has failed and was rolled back.")
-    assert "Not tested. The last start has failed" in lab.run("wait", code=1)
+    assert "The last start has failed and was rolled back." in lab.run("wait", code=1)
 
 
 def test_after_an_edit_that_up_refuses_nothing_is_tested(lab):
@@ -335,21 +345,22 @@ def test_after_an_edit_that_up_refuses_nothing_is_tested(lab):
     lab.project.output.write_bytes(GOOD)
     lab.check_start = refuse
     lab.run("up", "--fresh", code=2)
-    assert show(lab).startswith("Not tested. The last start failed before any new code ran")
-    assert read_totals(lab)["outcome"] == "not-tested"
+    assert show(lab, code=1).startswith("FAIL: the last start failed before any new code ran")
+    assert read_totals(lab, 1)["reason"] == "failed-start"
 
 
 def test_after_an_edit_that_leaves_no_node_nothing_is_tested(lab):
     lab.project.output.write_bytes(GOOD)
     lab.project.file.write_text("services:\n  node0: {image: a, volume: [./shared_data:/shared]}\n", "utf-8")
-    assert show(lab).startswith("Not tested. compose.yml:1: the file has no node service.")
-    assert "passes 4 of 11 rules" in lab.run("verify")
-    assert read_totals(lab)["outcome"] == "not-tested"
+    assert show(lab, code=3).startswith("INCONCLUSIVE: compose.yml:1: the file has no node service.")
+    assert read_totals(lab, 3)["reason"] == "no-evidence"
+    assert "`votesync verify shared_data/output.txt`" in lab.run("verify", code=3)
+    assert "only the text was checked" in lab.run("verify", "shared_data/output.txt")
 
 
 def test_an_open_round_is_a_mistake_once_the_clients_have_finished(lab):
     lab.project.output.write_bytes(blocks(ROUNDS[0][0]))
-    assert read_totals(lab, 1)["outcome"] == "mistake"
+    assert read_totals(lab, 1)["reason"] == "missing-messages"
     assert "Earliest time first? not tested" in show(lab, code=1), "one message shows no order"
 
 
@@ -362,7 +373,7 @@ def write_near_rollback(lab, content, seconds_after):
 def test_a_file_that_was_written_after_a_rollback_is_not_blamed_on_it(lab):
     roll_back(lab)
     write_near_rollback(lab, GOOD, seconds_after=1)
-    assert "rolled back" not in show(lab)
+    assert "rolled back" not in show(lab, code=3)
 
 
 def test_what_a_failed_start_wrote_is_not_explained_by_the_run_before(lab):
@@ -384,33 +395,28 @@ def test_after_a_failed_build_nothing_is_tested_until_one_succeeds(lab, command,
     lab.project.output.write_bytes(GOOD)
     if is_removed:
         lab.run("down")
-    piped = votesync(lab.project.directory, "verify").stdout
     lab.containers = MemoryContainers(lab)
     lab.prepare = lab.containers.prepare_images = lab.containers.prepare_next_cluster = fail
     assert "The build has failed." in lab.run(*command.split(), code=1)
     del lab.prepare, lab.containers.prepare_images, lab.containers.prepare_next_cluster
-    assert read_totals(lab)["outcome"] == "not-tested"
-    assert show(lab).startswith("Not tested. The last start failed before any new code ran")
-    assert "Not tested. The last start failed" in show(lab, "wait", code=None)
-    *_, rules, outcome = votesync(lab.project.directory, "verify").stdout.splitlines()
-    assert rules == piped.splitlines()[-1]
-    assert outcome.startswith("Not tested. The last start failed")
+    assert read_totals(lab, 1)["reason"] == "failed-start"
+    assert show(lab, code=1).startswith("FAIL: the last start failed before any new code ran")
+    assert "The last start failed" in show(lab, "wait", code=None)
     lab.run(*command.split())
     assert "failure" not in show(lab, code=None)
 
 
 def test_a_stored_failure_fails_the_run_but_is_only_mentioned_for_the_file(lab):
     lab.project.output.write_bytes(GOOD)
-    failure = RunVerdict([make_failure_row("no-loss", "lost", "grade"), {"verdict": "FAIL"}])
-    write_verdict(store.current_run(lab.project).path, failure)
-    assert "The verdict of the run is still FAIL" in lab.run("verify", code=0)
+    store_failure(store.current_run(lab.project).path, "no-loss", "lost")
+    assert "The result of the run is still FAIL" in lab.run("verify", code=0)
     assert "violates no-loss" in lab.run("verify", "--run", "latest", code=1)
 
 
 def test_a_job_that_ended_before_the_nodes_began_is_no_sender(lab):
     lab.project.output.write_bytes(file_of([[(0, "0", 1, "1"), (1, "0", 2, "2")]]))
     lab.change("client1", ended_at=time.time() - 2000)
-    assert read_totals(lab)["outcome"] == "no-mistake"
+    assert read_totals(lab)["reason"] == "passed"
 
 
 def test_a_rule_that_compared_nothing_is_not_listed_as_passed(lab):
@@ -420,14 +426,16 @@ def test_a_rule_that_compared_nothing_is_not_listed_as_passed(lab):
     assert "nothing was compared" in votesync(lab.project.directory, "verify").stdout
 
 
-@pytest.mark.parametrize(("content", "code"), [(GOOD, 0), (UNSORTED, 1)], ids=["good", "unsorted"])
-def test_a_file_that_these_nodes_have_not_written_tests_nothing(lab, content, code):
-    """The exit code is about the file, whereas the outcome is about the current code, which has written none of it."""
+@pytest.mark.parametrize(
+    ("content", "code", "reason"), [(GOOD, 3, "old-code"), (UNSORTED, 1, "broken-rule")], ids=["good", "unsorted"]
+)
+def test_a_file_that_these_nodes_have_not_written_does_not_pass(lab, content, code, reason):
     lab.project.output.write_bytes(content)
     record_start(lab, keeps_nodes=False)
-    assert read_totals(lab, code)["outcome"] == "not-tested"
+    assert read_totals(lab, code)["reason"] == reason
     for said in (show(lab, code=code), lab.run("verify", code=code), show(lab, "report")):
-        assert f"have written none of the file. {ADVICE}" in said
+        assert "have written none of the file" in said
+        assert ADVICE in said
         assert said.count("--fresh") == 1
 
 
@@ -436,7 +444,9 @@ def test_a_violation_with_one_older_line_says_so(lab, start):
     lab.project.output.write_bytes(blocks(ROUNDS[0][1]))
     record_start(lab, **start)
     lab.project.output.write_bytes(UNSORTED)
-    assert show(lab, code=1).endswith(f"The first violation of order involves lines from an earlier start. {ADVICE}")
+    said = show(lab, code=1)
+    assert "The first violation of order involves lines from an earlier start." in said
+    assert said.endswith(ADVICE)
 
 
 @pytest.mark.parametrize("state", [{"container": "second"}, {"started_at": 1e10}], ids=["compose up", "compose restart"])
@@ -444,5 +454,16 @@ def test_after_a_start_by_compose_the_lines_may_be_older(lab, state):
     """Compose does not record how long the file was at its start, so it is unknown which lines the current code wrote."""
     lab.project.output.write_bytes(UNSORTED)
     lab.change("node0", **state)
-    assert show(lab, code=1).endswith(f"lines may be from an earlier start. {ADVICE}")
+    said = show(lab, code=1)
+    assert "lines may be from an earlier start." in said
+    assert said.endswith(ADVICE)
     assert "may be from an earlier start" in read_totals(lab, 1)["older_lines"]
+
+
+def test_nothing_below_a_failure_says_that_exclusion_was_not_checked(lab):
+    lab.project.output.write_bytes(GOOD)
+    lab.printed["node0"] = [f"ENTER {time.time()}", f"LEAVE {time.time()}"]
+    assert "Mutual exclusion was not checked" in show(lab)
+    lab.project.output.write_bytes(UNSORTED)
+    for display in show(lab, code=1), *read_reports(lab):
+        assert "exclusion was not checked" not in display

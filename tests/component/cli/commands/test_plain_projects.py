@@ -14,10 +14,8 @@ from votesync_cli.cluster.engines import node_status
 from votesync_cli.cluster.engines.base import ContainerFacts, LogLine
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_line
 from votesync_cli.errors import CommandFailed
-from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.evidence.runs.activity import Activity, observe_activity
-from votesync_cli.operations.verification import CheckOptions, check_run
 from votesync_cli.views.tail import run_news
 
 COMPOSE = "services:\n" + NODE.format(0) + NODE.format(1) + "  client0: {image: a, x-votesync: {role: client}}\n"
@@ -41,14 +39,14 @@ def print_sections(lab, count):
     lab.printed["node0"] = [line for n in range(count) for line in (f"ENTER {start + n:.6f}", f"LEAVE {start + n + 0.5:.6f}")]
 
 
-def list_notes(lab, code=0):
+def list_notes(lab, code=3):
     return json.loads(votesync(lab.project.directory, "verify", "--json", code=code).stdout.splitlines()[-1])["notes"]
 
 
-def test_a_dead_thread_is_named_at_once_and_the_verdict_stays(lab):
+def test_a_dead_thread_is_named_at_once(lab):
     write(lab, 1, 2)
     lab.printed["node1"] = [*DEAD_THREAD, *["heartbeat"] * 20]
-    said = lab.run("verify")
+    said = lab.run("verify", code=3)
     assert "An uncaught error ended a thread or a task of node 1." in said
     assert "Node 1 printed NameError" in said
     assert "node1 | Traceback" in said
@@ -57,31 +55,31 @@ def test_a_dead_thread_is_named_at_once_and_the_verdict_stays(lab):
 def test_an_error_that_is_also_the_last_line_is_quoted_once(lab):
     write(lab, 1, 2, age=500)
     lab.printed["node1"] = DEAD_THREAD
-    assert lab.run("verify").count("node1 | NameError") == 1
+    assert lab.run("verify", code=3).count("node1 | NameError") == 1
 
 
 def test_it_is_not_named_if_histories_show_that_all_was_answered(lab):
     lab.write(ROUNDS)
     lab.printed["node1"] = DEAD_THREAD
-    assert "NameError" not in lab.run("verify")
+    assert "NameError" not in lab.run("verify", code=3)
 
 
 def test_a_thread_that_has_only_lost_its_connection_is_not_named(lab):
     write(lab, 1, 2)
     lab.printed["node1"] = LOST_CONNECTION
-    assert "node1" not in lab.run("verify")
+    assert "node1" not in lab.run("verify", code=3)
 
 
 def test_a_file_that_has_stopped_growing_is_named_with_the_last_lines_also_after_down(lab):
     lab.printed = {"node0": ["round 3", "I wait for node 1", ""], "client0": ["sent 3"]}
     write(lab, 1, 2)
-    assert "not grown" not in lab.run("verify")
+    assert "not grown" not in lab.run("verify", code=3)
     write(lab, 1, 2, age=500)
-    running = lab.run("verify")
+    running = lab.run("verify", code=3)
     assert "output.txt has not grown for" in running
     recorder.finish_run(lab, lab.project)
     lab.services.clear()
-    removed = lab.run("verify")
+    removed = lab.run("verify", code=3)
     assert "When the run was recorded, output.txt had not grown for" in removed
     for said in running, removed:
         assert "node0 running I wait for node 1 node1 running - client0 running sent 3" in said
@@ -89,7 +87,7 @@ def test_a_file_that_has_stopped_growing_is_named_with_the_last_lines_also_after
 
 
 @pytest.mark.parametrize("command", ["verify", "report"])
-@pytest.mark.parametrize(("has_waiting_message", "word"), [(False, "DONE OR HANGS"), (True, "FAIL")])
+@pytest.mark.parametrize(("has_waiting_message", "word"), [(False, "INCONCLUSIVE"), (True, "FAIL")])
 def test_a_recorded_run_still_shows_its_hang(lab, command, has_waiting_message, word):
     if has_waiting_message:
         lab.write(ROUNDS[:2], answered=2)
@@ -97,8 +95,9 @@ def test_a_recorded_run_still_shows_its_hang(lab, command, has_waiting_message, 
     else:
         write(lab, 1, 2, age=90)
     lab.remove_all()
-    lab.run("verify", "--run", "latest")
-    lab.run(command, "--run", "latest")
+    code = 1 if has_waiting_message else 3
+    lab.run("verify", "--run", "latest", code=code)
+    lab.run(command, "--run", "latest", code=code if command == "verify" else 0)
     assert f"verdict {word}, by verify" in lab.run("runs", "show")
 
 
@@ -110,26 +109,25 @@ def test_only_the_time_before_the_services_were_stopped_shows_a_hang(lab, option
     write(lab, 1, 2, 3, age=age_after)  # a stop frees a lock, and may take long
     recorder.finish_run(lab, lab.project, observed)
     lab.services.clear()
-    assert ("had not grown for" in lab.run("verify", *options)) == has_hung
+    assert ("had not grown for" in lab.run("verify", *options, code=3)) == has_hung
 
 
 @pytest.mark.parametrize("written_rounds", [2, 3])
-@pytest.mark.parametrize(("gives_up_in", "word"), [(0, "FAIL"), (-20, "UNFINISHED")])
-def test_a_client_that_gives_up_only_because_it_is_stopped_had_waited(lab, gives_up_in, word, written_rounds):
+@pytest.mark.parametrize(("gives_up_in", "code"), [(0, 1), (-20, 3)])
+def test_a_client_that_gives_up_only_because_it_is_stopped_had_waited(lab, gives_up_in, code, written_rounds):
     lab.write(ROUNDS[:written_rounds], answered=2, age=30)
     for history in (lab.project.shared_dir / "history").iterdir():
         with history.open("a", encoding="utf-8") as stream:
             print(json.dumps(history_lines(ROUNDS, history.stem[-1])[-1] | {"ts": time.time() + gives_up_in}), file=stream)
     recorder.finish_run(lab, lab.project, Activity(lab.observe(lab.project), time.time() - 10, quiet_seconds=8))
-    totals = json.loads(votesync(lab.project.directory, "verify", "--run", "latest", "--json").stdout.splitlines()[-1])
-    assert totals["word"] == word
+    assert ("FAIL: the run hung" in lab.run("verify", "--run", "latest", code=code)) == (code == 1)
 
 
 def test_the_hang_of_a_recorded_run_says_nothing_about_a_newer_file(lab):
     write(lab, 1, 2, age=90)
     lab.remove_all()
     write(lab, 1, 2, 3, age=-60)
-    assert "not grown" not in lab.run("verify")
+    assert "not grown" not in lab.run("verify", code=3)
 
 
 def test_a_file_need_not_grow_after_the_clients_have_finished(lab):
@@ -145,26 +143,23 @@ def test_more_sections_than_messages_are_named(lab, sections, is_named):
     assert any("critical sections, but the file has only 2 messages" in note for note in list_notes(lab)) == is_named
 
 
-@pytest.mark.parametrize(("compose", "code", "status"), [(COMPOSE, 1, "FAIL"), (WITHOUT_PEERS, 0, "NOT CHECKED")])
-def test_an_overlap_fails_only_nodes_with_peers_also_after_down(tmp_path, monkeypatch, compose, code, status):
+@pytest.mark.parametrize(("compose", "code", "answer"), [(COMPOSE, 1, "no"), (WITHOUT_PEERS, 3, "probably not")])
+def test_an_overlap_fails_only_nodes_with_peers_also_after_down(tmp_path, monkeypatch, compose, code, answer):
     (tmp_path / "compose.yml").write_text(compose, "utf-8")
     (tmp_path / "shared_data").mkdir()
     lab = open_nodes(tmp_path, monkeypatch)
     write(lab, 1, 2)
     start = time.time() - 100
     lab.printed = {f"node{n}": [f"ENTER {start + n:.6f}", f"LEAVE {start + n + 1.5:.6f}"] for n in range(2)}
-    evidence = find_project_evidence(lab.project, lab)
-    problems = check_run(evidence, CheckOptions(saves="never")).report.problems
-    assert problems == (() if code else ("two nodes may have had the permission at once",))
     running = lab.run("verify", code=code)
     lab.remove_all()
     for said in running, lab.run("verify", code=code), lab.run("verify", "--run", "latest", code=code):
-        assert f"one-writer {status}" in said
-        assert "node{0}1 entered the critical section while node{0}0 was in it".format(" " if code else "") in said
+        assert f"One writer at a time? {answer} " in said
+        assert "node{0}1 entered the critical section while node{0}0 was in it".format(" " if code == 1 else "") in said
 
 
-@pytest.mark.parametrize(("held", "code", "status"), [(1.5, 1, "FAIL"), (0.5, 3, "PASS")])
-def test_chaos_fails_only_if_critical_sections_overlap(tmp_path, monkeypatch, held, code, status):
+@pytest.mark.parametrize(("held", "code", "answer"), [(1.5, 1, "no"), (0.5, 3, "yes")])
+def test_chaos_fails_only_if_critical_sections_overlap(tmp_path, monkeypatch, held, code, answer):
     """Nodes in memory have no client port and no load. So without a violation, the run as a whole is INCONCLUSIVE."""
     (tmp_path / "compose.yml").write_text(COMPOSE, "utf-8")
     (tmp_path / "shared_data").mkdir()
@@ -173,7 +168,7 @@ def test_chaos_fails_only_if_critical_sections_overlap(tmp_path, monkeypatch, he
     start = time.time() - 100
     lab.printed = {f"node{n}": [f"ENTER {start + n:.6f}", f"LEAVE {start + n + held:.6f}"] for n in range(2)}
     said = lab.run("chaos", "--kinds", "pause", "--for", "1s", "--seed", "1", "--drain", "0.1s", code=code)
-    assert f"one-writer {status}" in said
+    assert f"One writer at a time? {answer} " in said
 
 
 def test_chaos_does_not_wait_for_a_status_that_the_nodes_never_gave(tmp_path, monkeypatch):
@@ -199,8 +194,8 @@ def test_sections_that_are_printed_during_the_check_are_no_surplus(lab):
         return read_logs(*arguments, **options)
 
     lab.logs = write_and_read_logs
-    said = lab.run("verify")
-    assert "(2 blocks in 2 rounds)" in said
+    said = lab.run("verify", code=3)
+    assert "2 messages of one client" in said
     assert "overwritten" not in said
 
 
@@ -223,28 +218,30 @@ def test_a_gap_in_the_numbers_is_named_and_fails_no_rule(lab, numbers, note):
 
 
 @pytest.mark.parametrize(
-    ("numbers", "age", "printed", "exit_code", "problems"),
+    ("numbers", "age", "printed", "exit_code", "code", "reason"),
     [
-        ((1, 2), 0, [], None, ""),
-        ((1, 2), 0, [], 137, ""),
-        ((1, 2), 0, TRACEBACK, 1, "a node has crashed"),
-        ((1, 2), 0, DEAD_THREAD, None, "a node has had an uncaught error"),
-        ((1, 2), 500, [], None, "the file stopped growing while clients ran, so they are either done or stuck"),
-        ((1, 2), 500, LOST_CONNECTION, None, "the file stopped growing while clients ran, so they are either done or stuck"),
-        ((5,), 0, [], None, "messages may be missing"),
-        ((1, 3), 0, TRACEBACK, 1, "a node has crashed, and messages may be missing"),
+        ((1, 2), 0, [], None, 3, "still-running"),
+        ((1, 2), 0, [], 137, 3, "still-running"),
+        ((1, 2), 0, TRACEBACK, 1, 1, "crash"),
+        ((1, 2), 0, DEAD_THREAD, None, 3, "traceback"),
+        ((1, 2), 500, [], None, 3, "done-or-hangs"),
+        ((1, 2), 500, LOST_CONNECTION, None, 3, "done-or-hangs"),
+        ((5,), 0, [], None, 3, "possible-loss"),
+        ((1, 3), 0, TRACEBACK, 1, 1, "crash"),
     ],
 )
-def test_on_a_terminal_a_pass_ends_with_the_problems_of_the_run(lab, numbers, age, printed, exit_code, problems):
+def test_a_file_that_breaks_no_rule_does_not_hide_the_problems_of_the_run(lab, numbers, age, printed, exit_code, code, reason):
     write(lab, *numbers, age=age)
     lab.printed["node1"] = printed
     if exit_code is not None:
         lab.services["node1"] = replace(lab.services["node1"], state="exited", exit_code=exit_code)
-    evidence = find_project_evidence(lab.project, lab)
-    report = check_run(evidence, CheckOptions(saves="never")).report
-    assert (report.exit_code, report.page[-1]) == (0, report.sentence)
-    sentence = report.sentence.replace(" block", " message")
-    assert replace(report, is_brief=True).page[-1] == (f"But {problems} (see above)." if problems else sentence)
+    assert f'"reason": "{reason}"' in lab.run("verify", "--json", code=code)
+
+
+def test_a_message_that_waited_in_an_earlier_run_is_no_doubt(lab):
+    lab.write(ROUNDS[:2], answered=2, age=2000, is_done=True)
+    lab.remove_all()
+    assert "no answer" not in lab.run("verify", "--run", "latest", "--messages", "4")
 
 
 def test_the_report_does_not_deny_messages_whose_times_are_unknown(lab):
@@ -262,9 +259,9 @@ def test_a_failure_of_another_rule_does_not_hide_a_gap(lab):
     assert lab.run("verify", code=1).count("lacks 1 message of client 0 (2)") == 1
 
 
-@pytest.mark.parametrize("command", ["verify", "file"])
-def test_send_is_not_advised_for_nodes_with_a_protocol_of_their_own(lab, command):
-    said = lab.run(command, code=3)
+@pytest.mark.parametrize(("command", "code"), [("verify", 1), ("file", 3)])
+def test_send_is_not_advised_for_nodes_with_a_protocol_of_their_own(lab, command, code):
+    said = lab.run(command, code=code)
     assert "votesync send" not in said
     assert "output.txt in the directory that is mounted at /shared" in said
 

@@ -42,28 +42,27 @@ MISTAKES = {
     "after another mistake": ("\n" + MIXED, 1, "Containers 1 and 2 wrote at the same time"),
     "without spaces": (MIXED.replace(" \n", "\n"), 1, "Containers 1 and 2 wrote at the same time"),
     "a lone header": (header(2) + rounds(0, 1), 1, "Line 1: a `Container` line without its `Mensagem` line."),
-    "twice": (rounds(0, 1, 1, 2), 0, "A message of client 1 is in the file twice, at lines 4 and 7."),
-    "both lines": (rounds(0, 1, 2, 1), 0, f"5 | {body(1, 1).strip()} 10 | Container 1 11 | {body(1, 1).strip()}"),
-    "all twice": (rounds(0, 0, 1, 1, 2, 2), 0, "twice, at lines 1 and 4 (the first of 3 repetitions)."),
-    "a text twice": (rounds("hi", "hi", time=1_700_000_000_000_001), 0, "is in the file twice, at lines 1 and 4."),
-    "a retry": (rounds(0, 1) + rounds(1, time=7), 0, "Client 1 repeats the number 1 at line 7."),
-    "three gaps": (rounds(0, 1, 3, 4, 6, 10), 0, "The file lacks 5 messages of client 1 (2, 5, 7 to 9)."),
-    "two clients": (rounds(0, 2) + rounds(0, 1, 3, client=2), 0, "lacks 2 messages of client 1 (1), client 2 (2)."),
+    "twice": (rounds(0, 1, 1, 2), 3, "A message of client 1 is in the file twice, at lines 4 and 7."),
+    "both lines": (rounds(0, 1, 2, 1), 3, f"5 | {body(1, 1).strip()} 10 | Container 1 11 | {body(1, 1).strip()}"),
+    "all twice": (rounds(0, 0, 1, 1, 2, 2), 3, "twice, at lines 1 and 4 (the first of 3 repetitions)."),
+    "a text twice": (rounds("hi", "hi", time=1_700_000_000_000_001), 3, "is in the file twice, at lines 1 and 4."),
+    "three gaps": (rounds(0, 1, 3, 4, 6, 10), 3, "The file lacks 5 messages of client 1 (2, 5, 7 to 9)."),
+    "two clients": (rounds(0, 2) + rounds(0, 1, 3, client=2), 3, "lacks 2 messages of client 1 (1), client 2 (2)."),
     "most of one client's": (
         rounds(0, 1, 3, 4, 5, 6) + rounds(0, 1, 6, client=2),
-        0,
+        3,
         "The file lacks 5 messages of client 1 (2), client 2 (2 to 5).",
     ),
     "every second of one client's": (
         rounds(0, 1, 3, 4) + rounds(0, 2, 4, client=2),
-        0,
+        3,
         "The file lacks 3 messages of client 1 (2), client 2 (1, 3).",
     ),
-    "too many to count": (rounds(0, 1, 3) + rounds(0, 1, 40, client=2), 0, "Client 1 goes from 1 to 3 at line 7"),
-    "one counter": (rounds(0, 2, 5) + rounds(1, 4, 6, client=2), 0, "The file lacks 1 message of client 1 or 2 (3)."),
-    "a range for each": (rounds(100, 101, 103) + rounds(200, 201, client=2), 0, "The file lacks 1 message of client 1 (102)."),
-    "a gap after a repetition": (rounds(0, 1, 1, 2, 4, 7), 0, "The file lacks 3 messages of client 1 (3, 5 to 6)."),
-    "out of order": (rounds(0, 2, 1, 3), 0, "Client 1 goes from 0 to 2 at line 4. If the client counts its messages, those"),
+    "too many to count": (rounds(0, 1, 3) + rounds(0, 1, 40, client=2), 3, "Client 1 goes from 1 to 3 at line 7"),
+    "one counter": (rounds(0, 2, 5) + rounds(1, 4, 6, client=2), 3, "The file lacks 1 message of client 1 or 2 (3)."),
+    "a range for each": (rounds(100, 101, 103) + rounds(200, 201, client=2), 3, "The file lacks 1 message of client 1 (102)."),
+    "a gap after a repetition": (rounds(0, 1, 1, 2, 4, 7), 3, "The file lacks 3 messages of client 1 (3, 5 to 6)."),
+    "out of order": (rounds(0, 2, 1, 3), 3, "Client 1 goes from 0 to 2 at line 4. If the client counts its messages, those"),
     "no separator": (rounds(1, 0, 2).replace(END, ""), 1, "The file has 3 messages, but no separator: a line of 56 # has"),
     "no last separator": (rounds(0, 1).removesuffix(END), 1, "with 56 # and a newline"),
 }
@@ -107,9 +106,14 @@ def test_the_mistake_is_named_in_the_words_of_the_student(verify, name):
     assert not re.search(OUR_WORDS, said)
 
 
+def test_a_number_that_is_repeated_with_a_new_time_is_named(verify):
+    assert "Client 1 repeats the number 1 at line 7." in verify(rounds(0, 1) + rounds(1, time=7), "--messages", "3")
+
+
 @pytest.mark.parametrize("name", CORRECT)
-def test_a_correct_file_gets_no_warning(verify, name):
-    assert not re.search("twice,|lacks|missing|same time", verify(CORRECT[name]))
+def test_a_correct_file_gets_no_warning_and_passes_with_its_number_of_messages(verify, name):
+    text = CORRECT[name]
+    assert not re.search("twice,|lacks|missing|have the same time\\.", verify(text, "--messages", str(text.count(END))))
 
 
 @pytest.mark.parametrize(
@@ -118,7 +122,7 @@ def test_a_correct_file_gets_no_warning(verify, name):
     ids=["in tens", "a logical clock", "a stride for each client"],
 )
 def test_no_messages_are_counted_as_lost_of_a_client_that_does_not_count_by_one(verify, text):
-    assert "lacks" not in verify(text)
+    assert "lacks" not in verify(text, "--messages", str(text.count(END)))
 
 
 def test_a_message_in_mixed_lines_is_not_called_missing(verify):
@@ -127,8 +131,7 @@ def test_a_message_in_mixed_lines_is_not_called_missing(verify):
 
 def test_json_keeps_the_unit_of_the_coverage(verify):
     text = rounds(0, 2) + rounds(0, 1, client=2)
-    assert "session-order checked for only 1 of 2 clients" in verify(text)
-    assert '"unit": "session"' in verify(text, "--json")
+    assert '"coverage": {"checked": 1, "total": 2, "unit": "session"' in verify(text, "--json", code=3)
 
 
 def test_a_file_without_a_separator_is_not_called_unsorted_and_nobody_is_told_to_wait(lab):
@@ -166,7 +169,7 @@ def test_a_file_with_another_name_is_named_with_a_command_that_works(lab):
     sentence, _, command = lab.run("verify", code=3).partition(" To check them: votesync ")
     assert "node.log" not in sentence
     assert sentence.endswith("There are messages in shared_data/o resultado.txt.")
-    assert "(2 blocks in 2 rounds)" in lab.run(*shlex.split(command))
+    assert "(2 messages in 2 rounds)" in lab.run(*shlex.split(command))
 
 
 @pytest.mark.parametrize("name", ["saida.txt", "out/output.txt"])
@@ -185,7 +188,7 @@ def test_another_file_is_named_for_as_long_as_the_right_one_is_empty(lab, name):
     os.utime(other, (50, 50))
     assert sentence not in lab.run("tail", "--no-follow"), "these nodes have not written it"
     output.write_bytes(rounds(0).encode())
-    assert sentence not in lab.run("verify")
+    assert sentence not in lab.run("verify", code=3)
 
 
 def test_a_separator_in_the_line_of_a_message_needs_a_newline(lab):

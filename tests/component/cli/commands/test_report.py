@@ -10,13 +10,12 @@ from pathlib import Path
 import pytest
 
 from tests.support import cli
-from tests.support.rules import passes_all_but, passes_without, rules_needing
 from tests.support.run_builders import EPOCH, FakeCluster, disordered_sample_run, sample_run
 from tests.support.verify_builders import write_history
 from votesync_cli.evidence.runs import store
-from votesync_cli.verify.promises import JOURNALS
 
 EVIL = '<img src=x onerror="alert(1)">'
+PASSED = "PASS: nothing has crashed; each message is in the file once (8 in all), as the clients' histories show."
 
 
 @pytest.fixture
@@ -62,7 +61,7 @@ class Page(HTMLParser):
 def test_the_report_is_written_into_the_run_and_its_path_printed(run):
     done = votesync("report", "--run", run)
     assert f"Wrote {run / 'report.html'}" in done.stderr
-    assert f"{passes_without(JOURNALS)} (8 blocks in 4 rounds)" in " ".join(done.stdout.split())
+    assert done.stdout.splitlines()[-1] == PASSED
     page = Page(run / "report.html")
     assert page.open == []
     assert "votesync report: a run" in page.text
@@ -153,7 +152,7 @@ def test_torn_and_foreign_lines_are_passed_over(run):
     for path in [*(run / "votes").iterdir(), *(run / "history").iterdir()]:
         path.write_bytes(b"\xff\xfe nonsense\n[1]\n" + path.read_bytes() + b'{"event":"vote","ts":1,"node":2,"tor')
     done = votesync("report", "--run", run)
-    assert passes_all_but(*rules_needing(JOURNALS)) in done.stdout
+    assert PASSED in done.stdout
 
 
 # --- what is broken, and what would break the page ---

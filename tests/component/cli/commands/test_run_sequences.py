@@ -84,26 +84,26 @@ def test_so_it_does_after_each_kind_of_step(sequence, mode):
 
 def test_the_suggested_command_tests_the_new_code(sequence):
     sequence.play("up edit")
-    command = sequence.cli("verify").partition("To test the current code, run `votesync ")[2].partition("`")[0]
+    command = sequence.cli("verify", code=3).partition("To test the current code, run `votesync ")[2].partition("`")[0]
     assert command == "up --fresh"
     sequence.cli(*command.split(), "--no-wait")
     said = sequence.cli("verify")
-    assert "session-order PASS" in said
+    assert "PASS: " in said
     assert "none of the file" not in said
-    assert "--fresh" not in said
+    assert "up --fresh" not in said
 
 
 def test_a_number_that_only_the_second_run_lacks_is_missing(sequence):
     sequence.play("up down up")
     lines = sequence.file.read_bytes().splitlines(keepends=True)
     sequence.file.write_bytes(b"".join(lines[:12] + lines[15:]))
-    assert "The run that begins at line 10 lacks 1 message of client 0 (1)." in sequence.cli("verify")
+    assert "The run that begins at line 10 lacks 1 message of client 0 (1)." in sequence.cli("verify", code=3)
 
 
 def test_messages_that_a_second_run_writes_again_are_repetitions(sequence):
     sequence.play("up edit")
     sequence.file.write_bytes(2 * sequence.file.read_bytes())
-    assert "is in the file twice, at lines 1 and 10" in sequence.cli("verify")
+    assert "is in the file twice, at lines 1 and 10" in sequence.cli("verify", code=3)
 
 
 def test_an_up_that_fails_says_where_the_old_file_is(sequence, engine):
@@ -223,9 +223,9 @@ def test_verify_says_where_the_old_file_is_while_the_new_one_is_empty(sequence):
 
 def test_verify_names_no_run_of_which_nothing_is_left(sequence, engine):
     sequence.play("up edit")
-    assert "Vote logs" not in sequence.cli("verify")
+    assert "Vote logs" not in sequence.cli("verify", code=3)
     event = '{"ts":1.0,"mono":1,"node":0,"term":1,"event":"leader"}'
     engine.printed["node0"].append(LogLine("node0", event, time.time()))
-    assert "Logs of earlier rounds" in sequence.cli("verify")
+    assert "Logs of earlier rounds" in sequence.cli("verify", code=3)
     sequence.file.write_bytes(file_of(good_rounds(3, sessions=2)))
     assert "earlier rounds" not in sequence.cli("verify")

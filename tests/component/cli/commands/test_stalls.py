@@ -86,11 +86,11 @@ def test_a_report_shows_a_last_line_once(lab, monkeypatch, width):
     assert (page.count("ACCEPTED"), page.count("voting")) == (1, 1)
 
 
-@pytest.mark.parametrize("fields", [{"state": "paused"}, {"state": "exited", "exit_code": 1}])
-def test_nobody_is_blamed_for_not_reaching_a_node_that_does_not_run(lab, fields):
+@pytest.mark.parametrize(("fields", "code"), [({"state": "paused"}, 3), ({"state": "exited", "exit_code": 1}, 1)])
+def test_nobody_is_blamed_for_not_reaching_a_node_that_does_not_run(lab, fields, code):
     let_node1_fail(lab)
     lab.change("node0", **fields)
-    said = lab.run("verify", code=3)
+    said = lab.run("verify", code=code)
     assert f"node0 {fields['state']}" in said
     assert "failing" not in said
 
@@ -100,7 +100,7 @@ def test_the_counters_of_a_shared_network_are_left_out(lab, scope, sidecars):
     let_node1_fail(lab, scope)
     lab.containers = MemoryContainers(lab)
     lab.containers.list_sidecars = lambda *_: sidecars
-    said = lab.run("verify", code=3)
+    said = lab.run("verify", code=1)
     assert "SERVICE STATE LAST LINE" in said
     assert "failing" not in said
 
@@ -153,7 +153,7 @@ def test_the_path_is_not_suspected_while_the_clients_wait(lab, sent):
     lab.read_open_ports = lambda *_: OpenPorts(
         sockets, 0, False, "container", counters=NetworkCounters(1, 0, 1, 0, next(segments))
     )
-    said = lab.run("verify", code=3)
+    said = lab.run("verify", code=1)
     assert ("mounted at /shared" in said) == bool(sent)
 
 
@@ -161,7 +161,7 @@ def test_a_client_with_a_history_need_not_print(lab):
     lab.write(ROUNDS[:2], answered=2)
     os.utime(lab.project.output, (100, 100))
     lab.change("client0", container_facts=ContainerFacts(is_python_buffered=True))
-    said = lab.run("verify")
+    said = lab.run("verify", code=3)
     assert "deadlock" in said
     assert "PYTHONUNBUFFERED" not in said
 
@@ -171,7 +171,7 @@ def test_the_failures_of_a_health_check_are_neither_blamed_nor_denied(lab):
     lab.read_open_ports = lambda *_: OpenPorts(frozenset(), 0, False, "container", counters=next(counters))
     for name in lab.services:
         lab.change(name, health="healthy")
-    said = lab.run("verify", code=3)
+    said = lab.run("verify", code=1)
     assert "Health checks count too." in said
     assert "failing" not in said
 
@@ -204,7 +204,7 @@ def test_after_some_messages_a_deadlock_is_named_if_the_clients_hold_silent_conn
     lab.read_open_ports = lambda *_: ports
     lab.project.output.write_bytes(file_of(ROUNDS))
     os.utime(lab.project.output, (time.time() - 100,) * 2)
-    said = lab.run("verify")
+    said = lab.run("verify", code=3)
     assert ("(a deadlock)" in said) == ("its node answers it" in said) == (kind == "connection")
 
 
@@ -217,6 +217,6 @@ def test_verify_names_a_mounted_script_that_is_newer_than_its_node(lab, tmp_path
     os.utime(tmp_path / "server.py", (time.time() - age,) * 2)
     scripts = list_scripts({"WorkingDir": "/app", "Cmd": ["sh", "-c", "python3 ./server.py > server.py.log"]})
     lab.change("node1", container_facts=ContainerFacts(scripts=scripts))
-    said = lab.run("verify")
+    said = lab.run("verify", code=3)
     assert ("was changed after node1 had started" in said) == is_named
-    assert said.count("`votesync ") == said.count("`votesync up --fresh`") == 1
+    assert said.count("`votesync ") == said.count("`votesync up --fresh`") == is_named

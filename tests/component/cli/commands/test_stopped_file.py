@@ -8,13 +8,17 @@ import pytest
 
 from tests.support.cli import votesync
 from tests.support.printing_nodes import start_project
+from tests.support.stored_verdicts import store_observations
 from votesync_cli.cluster.deploy.monitor import StartMonitor
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.evidence.reading.display import RunReader
-from votesync_cli.evidence.reading.finders import find_recorded_evidence
+from votesync_cli.evidence.reading.finders import find_project_evidence, find_recorded_evidence
 from votesync_cli.evidence.runs import recorder, store
+from votesync_cli.operations.run_outcome import gather_facts
+from votesync_cli.operations.verification import check_run
+from votesync_cli.verify.answers import Code, Finding, Question
 from votesync_cli.verify.outcome import decide_outcome
-from votesync_cli.verify.run_facts import ChaosFacts, RunFacts
+from votesync_cli.verify.run_facts import ChaosFacts
 from votesync_cli.views.timeline.page import describe_verdict
 
 COMPOSE = "services:\n" + "".join(f"  {name}: {{image: peer, volumes: [./shared_data:/data]}}\n" for name in "ab")
@@ -44,8 +48,13 @@ def print_lines(lab, lines, seconds_after_write=1):
     lab.logs = lambda _, names, **__: [LogLine("a", line, moment) for line in lines if "a" in names]
 
 
-def read_json(lab, *words):
-    return json.loads(votesync(lab.project.directory, *words, "--json", quotes_errors=True).stdout.splitlines()[-1])
+def read_json(lab, *words, code=3):
+    done = votesync(lab.project.directory, *words, "--json", code=code, quotes_errors=True)
+    return json.loads(done.stdout.splitlines()[-1])
+
+
+def read_facts(lab):
+    return gather_facts(*check_run(find_project_evidence(lab.project, lab)))
 
 
 @pytest.mark.parametrize(
@@ -61,26 +70,29 @@ def read_json(lab, *words):
 )
 def test_an_uncaught_error_after_the_last_write_is_a_finding(lab, lines):
     print_lines(lab, lines)
-    totals = read_json(lab, "verify")
-    assert (totals["outcome"], totals["word"]) == ("possible-mistake", "POSSIBLE MISTAKE")
+    assert read_json(lab, "verify")["reason"] == "traceback"
 
 
 @pytest.mark.parametrize(
-    ("lines", "seconds_after_write"),
+    "lines",
     [
-        pytest.param(DIED, -1, id="the file grew afterwards"),
-        pytest.param(HANDLED, 1, id="a function has handled it"),
-        pytest.param([*TOP, "KeyError: 1", *TOP, "KeyError: 2"], 1, id="it has survived the same error before"),
-        pytest.param([*TOP, "ConnectionResetError: [Errno 104]"], 1, id="a peer has left at the end"),
-        pytest.param(NODE_JS, 1, id="console.error in Node.js"),
-        pytest.param(JAVA, 1, id="printStackTrace in Java"),
-        pytest.param(["Error: no peer", *GO_STACK], 1, id="debug.PrintStack in Go"),
+        pytest.param(HANDLED, id="a function has handled it"),
+        pytest.param([*TOP, "KeyError: 1", *TOP, "KeyError: 2"], id="it has survived the same error before"),
+        pytest.param([*TOP, "ConnectionResetError: [Errno 104]"], id="a peer has left at the end"),
+        pytest.param(NODE_JS, id="console.error in Node.js"),
+        pytest.param(JAVA, id="printStackTrace in Java"),
+        pytest.param(["Error: no peer", *GO_STACK], id="debug.PrintStack in Go"),
     ],
 )
-def test_an_error_that_may_have_been_handled_is_no_finding(lab, lines, seconds_after_write):
-    print_lines(lab, lines, seconds_after_write)
-    totals = read_json(lab, "verify")
-    assert (totals["outcome"], totals["word"]) == ("order-not-tested", "DONE OR HANGS")
+def test_an_error_that_may_have_been_handled_is_no_finding(lab, lines):
+    print_lines(lab, lines)
+    assert read_json(lab, "verify")["reason"] == "done-or-hangs"
+
+
+def test_an_error_before_the_last_write_is_a_doubt_until_the_file_is_known_to_be_whole(lab):
+    print_lines(lab, DIED, seconds_after_write=-1)
+    assert "it is not known whether a still wrote, or had died" in read_json(lab, "verify")["sentence"]
+    assert read_json(lab, "verify", "--messages", "5")["answers"][0]["answer"] == "yes"
 
 
 @pytest.mark.parametrize(
@@ -94,7 +106,7 @@ def test_an_error_that_may_have_been_handled_is_no_finding(lab, lines, seconds_a
 def test_an_exit_with_0_is_no_crash(lab, state, code, runs):
     print_lines(lab, DIED)
     lab.change_all(state=state, exit_code=code, may_finish=True)
-    assert read_json(lab, "verify")["answers"][0]["answer"] == runs
+    assert read_json(lab, "verify", code=code or 3)["answers"][0]["answer"] == runs
 
 
 def test_up_does_not_wait_for_nodes_that_are_restarted_after_a_success(lab):
@@ -105,120 +117,94 @@ def test_up_does_not_wait_for_nodes_that_are_restarted_after_a_success(lab):
 
 def test_a_terminal_shows_the_traceback_and_the_last_line_of_each_node_as_text(lab):
     print_lines(lab, [*DIED, "\x1b[2Jwaiting"])
-    said = lab.run("verify", "--no-color", is_terminal=True)
+    said = lab.run("verify", "--no-color", code=3, is_terminal=True)
     assert 'a | File "/peer.py", line 5, in main' in said
     assert r"NODE LAST LINE a \x1b[2Jwaiting b -" in said
     assert "a printed a traceback, and has not written since (KeyError: 'peer')" in said
 
 
-def test_a_pipe_ends_with_the_doubt(lab):
-    last_line = votesync(lab.project.directory, "verify").stdout.splitlines()[-1]
-    assert last_line.startswith("The run is either done or hangs: ")
+def test_a_pipe_ends_with_the_doubt_and_the_test_that_decides_it(lab):
+    assert votesync(lab.project.directory, "verify", code=3).stdout.splitlines()[-4:] == [
+        "INCONCLUSIVE: the nodes wrote 5 lines, and then stopped.",
+        "Test whether one node writes at a time:",
+        "  votesync down",
+        "  votesync chaos --kinds slow",
+    ]
 
 
-def test_the_slow_test_counts_the_writes_and_says_what_its_pass_covers(lab):
-    facts = RunFacts.from_json(read_json(lab, "verify")["facts"])._replace(chaos=SLOW._replace(writes_by_node={"a": 3}))
+def test_the_slow_test_counts_the_writes_and_passes_only_with_their_number(lab):
+    facts = read_facts(lab)._replace(chaos=SLOW._replace(writes_by_node={"a": 3}))
     conclusion = decide_outcome(facts)
-    assert conclusion.outcome == "no-mistake"
-    assert conclusion.heading == "No two writers were seen, and the run is either done or hangs"
+    assert conclusion.reason == "done-or-hangs"
     assert [node.writes for node in conclusion.idle_nodes] == ["3 or more", "0 or more"]
-    assert decide_outcome(facts._replace(expected_messages=5)).word == "PASS"
+    assert decide_outcome(facts._replace(expected_messages=5)).result == "PASS"
 
 
-@pytest.mark.parametrize(("seconds_after_error", "outcome"), [(-1, "possible-mistake"), (1, "no-mistake")])
-def test_if_every_write_was_seen_only_the_node_s_own_last_write_counts(lab, seconds_after_error, outcome):
+@pytest.mark.parametrize(("seconds_after_error", "reason"), [(-1, "traceback"), (1, "done-or-hangs")])
+def test_if_every_write_was_seen_only_the_node_s_own_last_write_counts(lab, seconds_after_error, reason):
     print_lines(lab, DIED, seconds_after_write=-10)
-    facts = RunFacts.from_json(read_json(lab, "verify")["facts"])
+    facts = read_facts(lab)
     last_writes = {"a": facts.state.idle_nodes[0].error_at + seconds_after_error}
-    assert decide_outcome(facts._replace(chaos=SLOW._replace(last_write_by_node=last_writes))).outcome == outcome
+    assert decide_outcome(facts._replace(chaos=SLOW._replace(last_write_by_node=last_writes))).reason == reason
 
 
 def test_the_run_keeps_its_conclusion_for_every_display(lab):
+    sentence = "INCONCLUSIVE: a printed a traceback, and has not written since (KeyError: 'peer')."
     print_lines(lab, DIED)
-    lab.run("verify")
+    lab.run("verify", code=3)
     path = store.current_run(lab.project).path
     lab.remove_all()
-    assert read_json(lab, "verify")["word"] == "POSSIBLE MISTAKE"
-    assert read_json(lab, "verify", "--run", "latest")["word"] == "POSSIBLE MISTAKE"
+    assert read_json(lab, "verify")["sentence"] == sentence
+    assert read_json(lab, "verify", "--run", "latest")["sentence"] == sentence
     lab.run("report", "--run", "latest", "--markdown", "run.md")
-    assert "**POSSIBLE MISTAKE.**" in (lab.project.directory / "run.md").read_text("utf-8")
-    assert "verdict POSSIBLE MISTAKE, by verify" in lab.run("runs", "show")
-    assert (read_json(lab, "runs")["verdict"], read_json(lab, "runs")["word"]) == ("PASS", "POSSIBLE MISTAKE")
+    assert sentence in (lab.project.directory / "run.md").read_text("utf-8").replace("**", "")
+    assert "verdict INCONCLUSIVE, by verify" in lab.run("runs", "show")
+    listed = read_json(lab, "runs", code=0)
+    assert (listed["verdict"], listed["reason"]) == ("INCONCLUSIVE", "traceback")
     on_page = describe_verdict(RunReader(find_recorded_evidence(path)).read_saved_verdict())
-    assert on_page["verdict"] == "INCONCLUSIVE"
-    assert on_page["text"].startswith("Possible mistake: a printed a traceback")
+    assert (on_page["verdict"], on_page["text"]) == ("INCONCLUSIVE", sentence)
 
 
-def pass_slow_test(lab, **changes):
-    """Store the result of a test at whose end the nodes still wrote."""
-    os.utime(lab.project.output)
-    totals = read_json(lab, "verify")
-    chaos = SLOW._replace(ending="writing without rounds", ended_at=time.time(), stops_clients=True, **changes)
-    facts = RunFacts.from_json(totals["facts"])._replace(chaos=chaos)
-    file = store.current_run(lab.project).path / store.VERDICT
-    file.write_text(json.dumps(store.read_json(file) | {"chaos": [totals | {"facts": facts.to_json(), "seed": 1}]}), "utf-8")
-    assert read_json(lab, "verify")["word"] == "PASS"
+def pass_slow_test(lab):
+    """Store what a test keeps that has seen one writer at a time, and has left the nodes running."""
+    store_observations(store.current_run(lab.project).path, Finding.of(Question.WRITERS, Code.PASSED, "no second node wrote"))
 
 
-def test_a_hang_after_a_passed_test_is_shown_also_after_down(lab):
+@pytest.mark.parametrize("has_one_finished", [False, True], ids=["both nodes run", "one has finished"])
+def test_a_stop_after_a_passed_test_is_a_doubt_that_the_number_of_lines_decides_also_after_down(lab, has_one_finished):
     pass_slow_test(lab)
-    os.utime(lab.project.output, (time.time() - 100,) * 2)
+    if has_one_finished:
+        lab.change("a", state="exited", exit_code=0, may_finish=True)
     totals = read_json(lab, "verify")
-    assert totals["heading"] == "No two writers were seen, and the run is either done or hangs"
-    assert totals["answers"][0]["answer"] == "not tested"
+    assert totals["reason"] == "done-or-hangs"
+    assert totals["next_step"] == "If that is all, run:\n  votesync verify --messages 5"
     lab.remove_all()
-    assert read_json(lab, "verify", "--run", "latest")["word"] == "DONE OR HANGS"
+    assert read_json(lab, "verify", "--run", "latest")["reason"] == "done-or-hangs"
+    assert read_json(lab, "verify", "--messages", "8", code=1)["reason"] == "hang"
+    assert read_json(lab, "verify", "--messages", "5", code=0)["reason"] == "passed"
 
 
-@pytest.mark.parametrize(("has_started_nodes", "word"), [(False, "POSSIBLE MISTAKE"), (True, "PASS")])
-def test_a_crash_after_a_passed_test_counts_unless_the_test_has_stopped_the_nodes(lab, has_started_nodes, word):
-    pass_slow_test(lab, has_started_nodes=has_started_nodes)
-    lab.end(0, 1)
-    assert read_json(lab, "verify")["word"] == word
-
-
-@pytest.mark.parametrize("exit_code", [0, 137, 143])
-def test_a_crash_that_a_stop_may_have_caused_is_neither_a_pass_nor_a_mistake(lab, exit_code):
+@pytest.mark.parametrize(("exit_code", "code", "reason"), [(137, 0, "passed"), (143, 0, "passed"), (1, 1, "crash")])
+def test_a_crash_after_a_passed_test_fails_but_a_stop_does_not(lab, exit_code, code, reason):
     pass_slow_test(lab)
     lab.end(0, exit_code)
-    assert read_json(lab, "verify")["word"] == "PASS"
-    lab.end(1, 1)
-    totals = read_json(lab, "verify")
-    assert (totals["word"], totals["answers"][0]["answer"]) == ("PARTLY TESTED", "not tested")
-    assert "a node has crashed since the test" in totals["outcome_sentence"]
-    lab.services.clear()
-    assert read_json(lab, "verify")["word"] == "PARTLY TESTED"
-
-
-def test_a_hang_after_a_passed_test_is_shown_although_one_node_has_finished(lab):
-    pass_slow_test(lab)
-    lab.change("a", state="exited", exit_code=0, may_finish=True)
-    os.utime(lab.project.output, (time.time() - 100,) * 2)
-    assert read_json(lab, "verify")["word"] == "DONE OR HANGS"
+    assert read_json(lab, "verify", "--messages", "5", code=code)["reason"] == reason
 
 
 def test_a_crash_after_a_passed_test_is_kept_when_compose_removes_the_containers(lab):
     pass_slow_test(lab)
     lab.end(0, 1)
-    lab.run("verify")
+    lab.run("verify", code=1)
     lab.services.clear()
     lab.project.output.write_bytes(b"a\nb\n" * 4)  # the other node wrote until it was removed
-    assert [read_json(lab, "verify")["word"] for _ in range(2)] == ["POSSIBLE MISTAKE"] * 2
+    assert [read_json(lab, "verify", "--messages", "8", code=1)["reason"] for _ in range(2)] == ["crash"] * 2
 
 
-def test_a_run_of_0_18_0_shows_what_chaos_concluded(lab):
-    print_lines(lab, DIED)
-    totals = read_json(lab, "verify")
-    del totals["word"], totals["idle_nodes"]
-    file = store.current_run(lab.project).path / store.VERDICT
-    chaos = totals | {"verdict": "INCONCLUSIVE", "seed": 1}
-    file.write_text(json.dumps({"verify": store.read_json(file)["verify"], "chaos": [chaos]}), "utf-8")
-    assert "verdict POSSIBLE MISTAKE" in lab.run("runs", "show")
-
-
-@pytest.mark.parametrize("damaged", [7, {"answers": 7}, {"answers": [], "outcome": "new"}])
-def test_a_damaged_conclusion_leaves_the_verdict_of_the_rules(lab, damaged):
-    lab.run("verify")
+@pytest.mark.parametrize("damaged", [7, {"answers": 7}, {"answers": [], "reason": "new"}])
+def test_a_damaged_conclusion_is_no_verdict_and_the_next_check_replaces_it(lab, damaged):
+    lab.run("verify", code=3)
     file = store.current_run(lab.project).path / store.VERDICT
     file.write_text(json.dumps(store.read_json(file) | {"conclusion": damaged}), "utf-8")
-    assert "verdict PASS, by verify" in lab.run("runs", "show")
+    assert "verdict none" in lab.run("runs", "show")
+    lab.run("verify", code=3)
+    assert "verdict INCONCLUSIVE, by verify" in lab.run("runs", "show")

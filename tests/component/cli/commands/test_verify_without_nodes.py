@@ -14,7 +14,7 @@ def test_the_usual_file_is_checked_and_a_note_says_what_is_left_out(tmp_path):
     output.parent.mkdir()
     output.write_bytes((BLOCK.format(0, 1) + BLOCK.format(1, 2) + SEPARATOR).encode())
     printed = votesync(tmp_path, "verify").stdout
-    assert "2 blocks in 1 round" in printed
+    assert "2 messages in 1 round" in printed
     assert "No service of docker-compose.yml has ID and PEERS" in printed
     output.write_bytes((BLOCK.format(0, 2) + BLOCK.format(1, 1) + SEPARATOR).encode())
     assert "FAIL" in votesync(tmp_path, "verify", code=1).stdout
@@ -32,5 +32,5 @@ def test_nodes_that_may_run_on_docker_are_not_called_gone(tmp_path):
     (tmp_path / "docker-compose.yml").write_text(COMPOSE.replace("PORT=5000", "PEERS=0=cluster_sync_1:6000"), "utf-8")
     (tmp_path / "shared_data").mkdir()
     (tmp_path / "shared_data" / "output.txt").write_bytes((BLOCK.format(0, 1) + SEPARATOR).encode())
-    printed = votesync(tmp_path, "verify", DOCKER_HOST=f"unix://{tmp_path}/none").stdout
+    printed = votesync(tmp_path, "verify", code=3, DOCKER_HOST=f"unix://{tmp_path}/none").stdout
     assert "the local engine has no nodes" in " ".join(printed.split())

@@ -9,6 +9,7 @@ from node_runtime.protocol.votelog import encode
 from tests.support.journal_builders import chain, make_logs, write
 from tests.support.memory_engine import MemoryEngine
 from tests.support.sketches import DATA, change_service, client_state, make_files, name_paths, node_state, sketch_project
+from tests.support.stored_verdicts import store_failure
 from tests.support.verify_builders import file_of, good_rounds, history_lines, write_history
 from tests.support.vote_builders import number_lines
 from votesync_cli.advice import ProjectFlags, advise_for
@@ -21,15 +22,15 @@ from votesync_cli.evidence.reading.following import read_file_stamp
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles
 from votesync_cli.evidence.runs.starts import Start
-from votesync_cli.evidence.runs.verdicts import RunVerdict, make_failure_row, read_verdict, write_verdict
+from votesync_cli.evidence.runs.verdicts import RunVerdict, read_verdict, write_verdict
 from votesync_cli.operations import run_outcome, verification
-from votesync_cli.operations.verification import CheckOptions, check_run, record_verdict
+from votesync_cli.operations.verification import CheckOptions, check_run, conclude_run
+from votesync_cli.verify.conclusion import Result, decide
 
 pytestmark = pytest.mark.smoke
 
 ROUNDS = good_rounds(2, sessions=2)
 CONTENT = file_of(ROUNDS)
-FAILURE = RunVerdict([make_failure_row("no-loss", "lost", "grade"), {"verdict": "FAIL"}])
 FINISHED = client_state(0, "exited", exit_code=0)
 STOPPED = node_state(0, "exited", exit_code=0)
 CRASHED = node_state(0, "exited", exit_code=1)
@@ -66,8 +67,8 @@ def make_standalone(project):
     return change_service(replace(project, settings={"standalone": True}), 0, build=Build(project.directory))
 
 
-def check_with_outcome(evidence, **options):
-    return run_outcome.add_outcome(*check_run(evidence, CheckOptions(**options))[:3])
+def check_with_result(evidence, **options):
+    return conclude_run(check_run(evidence, CheckOptions(**options)), CheckOptions(**options))
 
 
 def catch_missing_file(evidence):
@@ -80,18 +81,18 @@ def catch_missing_file(evidence):
 
 
 @pytest.mark.parametrize(
-    ("source", "overrides", "word"),
+    ("source", "overrides", "stored"),
     [
         pytest.param("project", NO_OVERRIDES, "PASS", id="the project"),
-        pytest.param("run", EvidenceOverrides(votes="other"), "", id="a run with --votes from elsewhere"),
-        pytest.param("archive", NO_OVERRIDES, "", id="somebody's archive"),
+        pytest.param("run", EvidenceOverrides(votes="other"), None, id="a run with --votes from elsewhere"),
+        pytest.param("archive", NO_OVERRIDES, None, id="somebody's archive"),
     ],
 )
-def test_a_verdict_is_stored_only_with_the_user_s_own_run_and_its_own_evidence(tmp_path, source, overrides, word):
+def test_a_verdict_is_stored_only_with_the_user_s_own_run_and_its_own_evidence(tmp_path, source, overrides, stored):
     """Other evidence says nothing certain about the run, and an archive is unpacked only for the check."""
     evidence = find_evidence(tmp_path, source, overrides=overrides)
-    assert record_verdict(evidence, "verify", [{"verdict": "PASS"}]).word == "PASS"
-    assert read_verdict(evidence.run.path).word == word
+    assert check_with_result(evidence).verdict == "PASS"
+    assert read_verdict(evidence.run.path).result == stored
 
 
 @pytest.mark.parametrize(
@@ -105,15 +106,17 @@ def test_a_verdict_is_stored_only_with_the_user_s_own_run_and_its_own_evidence(t
 )
 def test_other_commands_store_a_pass_at_most_to_correct_a_verdict(tmp_path, saves, stored, is_saved):
     evidence = find_evidence(tmp_path, "run")
-    write_verdict(evidence.run.path, RunVerdict([{"verdict": stored}]))
-    record_verdict(evidence, "verify", [{"verdict": "PASS"}], CheckOptions(saves=saves))
-    assert bool(read_verdict(evidence.run.path).by) is is_saved
+    if stored:
+        conclusion = decide([], ())._replace(result=Result(stored))
+        write_verdict(evidence.run.path, RunVerdict().with_conclusion(conclusion, "chaos", store.now()))
+    check_with_result(evidence, saves=saves)
+    assert (read_verdict(evidence.run.path).by == "verify") is is_saved
 
 
 def test_a_stored_failure_fails_a_run_that_has_no_file(tmp_path):
     evidence = find_evidence(tmp_path, "run", None)
-    write_verdict(evidence.run.path, FAILURE)
-    assert check_run(evidence).run_verdict.word == "FAIL"
+    store_failure(evidence.run.path, "no-loss", "lost")
+    assert check_with_result(evidence, request=run_outcome.Request(is_about_run=True)).verdict == "FAIL"
 
 
 @pytest.mark.parametrize(
@@ -301,7 +304,9 @@ def test_a_node_without_a_data_directory_has_no_journal(tmp_path):
         pytest.param({"data": b""}, {}, True, id="the file was emptied"),
         pytest.param({"data": None}, {}, True, id="the file was deleted"),
         pytest.param({"data": b"", "is_remote": True}, {}, False, id="the copy of a swarm's file was emptied"),
-        pytest.param({"data": b""}, {"can_advise": False}, False, id="another project's file was emptied"),
+        pytest.param(
+            {"data": b""}, {"request": run_outcome.Request(can_advise=False)}, False, id="another project's file was emptied"
+        ),
     ],
 )
 def test_the_journals_explain_a_lost_file_but_restore_only_the_project_s_own(tmp_path, fields, options, advises_up):
@@ -318,20 +323,20 @@ SERVICES = {
     "the client has finished": ([node_state(0), FINISHED], "The clients have finished", "1 client finished"),
     "one client goes on": ([node_state(0), FINISHED, client_state(1)], "The nodes are still running", "client_2 is still"),
     "a node has crashed": ([FINISHED, CRASHED, node_state(1)], "A node has ended", ": cluster_sync_1 crashed."),
-    "a node and its client have crashed": (
+    "a node has crashed, and its demo client has given up": (
         [client_state(0, "exited", exit_code=1), CRASHED],
         "A node has",
-        ": cluster_sync_1, client_1 crashed.",
+        ": cluster_sync_1 crashed.",
     ),
     "all were stopped": ([STOPPED, client_state(0, "exited", exit_code=143)], "A node has ended", ": client_1 was stopped."),
 }
 
 
-@pytest.mark.parametrize(("services", "hint_for_open_round", "outcome"), SERVICES.values(), ids=SERVICES)
-def test_the_states_of_the_services_decide_whether_a_run_has_finished(tmp_path, services, hint_for_open_round, outcome):
+@pytest.mark.parametrize(("services", "hint_for_open_round", "words"), SERVICES.values(), ids=SERVICES)
+def test_the_states_of_the_services_decide_whether_a_run_has_finished(tmp_path, services, hint_for_open_round, words):
     evidence = find_evidence(tmp_path, kind=EDITED, services=services)
     assert checking.read_for_checker(evidence).unfinished_hint.startswith(hint_for_open_round)
-    assert outcome in check_with_outcome(evidence).outcome_sentence
+    assert words in check_with_result(evidence).conclusion.sentence
 
 
 def test_a_client_that_crashed_counts_as_failed_but_not_one_that_was_stopped(tmp_path):
@@ -428,19 +433,19 @@ def test_a_failure_mentions_the_edited_source_unless_the_run_is_from_an_archive(
     ],
 )
 def test_a_missing_file_gets_the_command_that_leads_to_a_message(tmp_path, services, advice):
-    assert advice in catch_missing_file(find_evidence(tmp_path, "project", None, EDITED, services)).report.next_step
+    assert advice in catch_missing_file(find_evidence(tmp_path, "project", None, EDITED, services)).report.conclusion.next_step
 
 
 @pytest.mark.parametrize("services", [[node_state(0), FINISHED], [CRASHED]], ids=["the clients have finished", "a crash"])
 def test_a_missing_file_gets_no_general_advice_if_the_services_explain_it(tmp_path, services):
     error = catch_missing_file(find_evidence(tmp_path, "project", None, EDITED, services))
     assert error.hint == ""
-    assert error.report.next_step == ""
+    assert error.report.conclusion.next_step == ""
 
 
 def test_a_crash_before_down_does_not_replace_the_advice_to_start(tmp_path):
     evidence = find_evidence(tmp_path, "project", None, EDITED, [CRASHED], has_recorded_services=True)
-    assert "votesync up" in catch_missing_file(evidence).report.next_step
+    assert "votesync up" in catch_missing_file(evidence).report.conclusion.next_step
 
 
 def test_a_crash_does_not_explain_a_missing_file_if_another_file_has_messages(tmp_path):
@@ -449,15 +454,15 @@ def test_a_crash_does_not_explain_a_missing_file_if_another_file_has_messages(tm
     assert "other.txt" in catch_missing_file(evidence).hint
 
 
-def test_a_run_that_was_recorded_without_its_file_has_no_outcome_although_a_node_has_crashed(tmp_path):
+def test_a_run_that_was_recorded_without_its_file_is_inconclusive_although_a_node_has_crashed(tmp_path):
     error = catch_missing_file(find_evidence(tmp_path, "run", None, EDITED, [CRASHED]))
     assert "runs show" in error.hint
-    assert error.report.outcome == ""
+    assert error.report.verdict == "INCONCLUSIVE"
 
 
 @pytest.mark.parametrize("is_named", [False, True], ids=["verify", "verify FILE"])
 def test_messages_in_another_file_are_mentioned_once(tmp_path, is_named):
     evidence = find_evidence(tmp_path, data=b"", kind=EDITED)
     evidence.file.with_name("other.txt").write_bytes(CONTENT)
-    report = check_with_outcome(evidence, target=evidence.file if is_named else None)
-    assert "".join([*report.stall, report.next_step]).count("There are messages in") == 1
+    report = check_with_result(evidence, target=evidence.file if is_named else None)
+    assert "".join([*report.stall, report.conclusion.next_step]).count("There are messages in") == 1

@@ -81,7 +81,7 @@ def test_an_edited_file_is_still_the_file_of_its_run(course, edit):
     course.project.output.write_bytes(EDITS[edit](course.project.output.read_bytes()))
     report = course.ask("report", "--markdown", "report.md")
     assert "Nodes 1 and 2 were paused" in report
-    assert ("violates" if edit in ("longer", "shorter") else "4 blocks in 4 rounds") in report
+    assert ("violates" if edit in ("longer", "shorter") else "each message is in the file once (4 in all)") in report
     assert ("Lines 10 to 12 of output.txt were added after this run." in report) == (edit == "appended")
     assert "Round 4 was proposed by node 0" in course.ask("explain", "11" if edit == "inserted" else "8")
     assert "node 1 was paused" in course.ask("timeline", "--plain")
@@ -147,13 +147,3 @@ def test_explain_finds_the_votes_although_a_later_run_has_recorded_the_edit(cour
     assert "Round 4 was proposed by node 0" in said
     assert "changed" not in said
     assert "Line 2 has been changed since." in course.ask("explain", "2")
-
-
-def test_the_report_says_messages_except_in_a_pipe(course):
-    course.record(course.write_with_a_pause())
-    course.project.output.write_bytes(EDITS["longer"](course.maker.file))
-    assert "(3 blocks in 3 rounds)" in course.ask("report", "--html", "report.html")
-    terminal = votesync(course.project.directory, "report", "--engine", "local", is_terminal=True).stdout
-    for text in " ".join(terminal.split()), (course.project.directory / "report.html").read_text("utf-8"):
-        assert "(3 messages in 3 rounds" in text
-        assert "(3 blocks" not in text

@@ -7,12 +7,15 @@ import shutil
 import pytest
 
 from tests.support.cli import votesync
+from tests.support.stored_verdicts import store_failure, store_observations
 from tests.support.successive_runs import NOON, Lab
 from tests.support.verify_builders import write_histories
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.finders import find_recorded_evidence
 from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.runs.verdicts import make_failure_row, read_verdict, write_verdict
+from votesync_cli.evidence.runs.verdicts import RunVerdict, make_failure_row, read_verdict, write_verdict
+from votesync_cli.verify.answers import Code, Finding, Question
+from votesync_cli.verify.conclusion import decide
 from votesync_cli.views.timeline.page import describe_verdict
 
 
@@ -26,17 +29,13 @@ def run(tmp_path):
     return path
 
 
-def add_check(run, command, *rows):
-    write_verdict(run, read_verdict(run).with_check(command, rows, NOON))
-
-
 def collect_verdicts(run):
     """Return the verdicts that report, verify, runs and the page show, one after the other."""
     directory = run.parents[2]
     votesync(directory, "report", "--run", "latest", "--markdown", "report.md", "--html", "report.html")
     return {
         re.search(r"(?m)^\*\*([A-Z]+)", (directory / "report.md").read_text("utf-8"))[1],
-        {0: "PASS", 1: "FAIL"}[votesync(directory, "verify", "--run", "latest", code=None).returncode],
+        {0: "PASS", 1: "FAIL", 3: "INCONCLUSIVE"}[votesync(directory, "verify", "--run", "latest", code=None).returncode],
         json.loads(votesync(directory, "runs", "--json").stdout)["verdict"],
         json.loads(votesync(directory, "runs", "show", "--json").stdout)["verdicts"]["verdict"],
         describe_verdict(RunReader(find_recorded_evidence(run)).read_saved_verdict())["verdict"],
@@ -50,10 +49,11 @@ def replace_text(run, old, new):
 
 @pytest.mark.parametrize(("promise", "is_of_older_version"), [("one-writer", False), ("no-loss", True), ("answered", False)])
 def test_what_grade_saw_stands_although_the_evidence_passes(tmp_path, run, promise, is_of_older_version):
-    row = make_failure_row(promise, "a node misbehaved", "grade")
+    store_failure(run, promise, "a node misbehaved", origin_mono=7)
     if is_of_older_version:
+        row = make_failure_row(promise, "a node misbehaved", "grade")
         del row["found_by"]
-    add_check(run, "verify" if is_of_older_version else "grade", row, {"verdict": "FAIL", "origin_mono": 7})
+        (run / store.VERDICT).write_text(json.dumps({"verify": [row, {"verdict": "FAIL", "origin_mono": 7}]}), "utf-8")
     assert collect_verdicts(run) == {"FAIL"}
     assert read_verdict(run).rows[-1]["origin_mono"] == 7, "the timeline counts seconds from it, as grade did"
     votesync(tmp_path, "runs", "pack", "-o", "run.tar.gz")
@@ -64,16 +64,15 @@ def test_what_grade_saw_stands_although_the_evidence_passes(tmp_path, run, promi
 
 def test_a_failed_run_whose_nodes_wrote_no_file_fails(run):
     (run / "output.txt").unlink()
-    add_check(run, "grade", make_failure_row("answered", "no answer", "grade"), {"verdict": "FAIL"})
+    store_failure(run, "answered", "no answer")
     assert collect_verdicts(run) == {"FAIL"}
 
 
-@pytest.mark.parametrize(("result", "verdict"), [("FAIL", "FAIL"), ("INCONCLUSIVE", "PASS")])
-def test_only_a_failure_of_chaos_overrules_verify(run, result, verdict):
+@pytest.mark.parametrize(("code", "verdict"), [(Code.CRASH, "FAIL"), (Code.RESTART, "INCONCLUSIVE"), (Code.PASSED, "PASS")])
+def test_what_only_chaos_saw_stands_although_the_evidence_passes(run, code, verdict):
     assert collect_verdicts(run) == {"PASS"}
-    add_check(run, "chaos", {"verdict": result, "seed": 3, "violations": ["node 1 exited"], "record": "/home/me/x"})
+    store_observations(run, Finding.of(Question.RUNS, code, "node 1 exited"), record="/home/me/x")
     assert collect_verdicts(run) == {verdict}
-    assert read_verdict(run).by == ("chaos" if verdict == "FAIL" else "verify")
     assert "/home" not in (run / store.VERDICT).read_text("utf-8")
 
 
@@ -90,7 +89,7 @@ def test_a_failure_that_report_finds_replaces_a_stored_pass(tmp_path, run):
     votesync(tmp_path, "verify", "--run", "latest")
     replace_text(run, b"message: 1", b"message: 7")
     votesync(tmp_path, "report", "--run", "latest")
-    assert read_verdict(run).word == "FAIL"
+    assert read_verdict(run).result == "FAIL"
 
 
 def test_a_stored_pass_is_kept_but_is_no_evidence(tmp_path, run):
@@ -104,7 +103,10 @@ def test_a_stored_pass_is_kept_but_is_no_evidence(tmp_path, run):
 @pytest.mark.parametrize(("word", "shown"), [("PASS", ""), ("INCONCLUSIVE", ""), ("FAIL", "FAIL")])
 def test_the_page_shows_a_verdict_on_a_shorter_file_as_outdated_unless_it_failed(run, word, shown):
     rule = {"rule": "framing", "status": "FAIL" if word == "FAIL" else "PASS", "detail": ""}
-    add_check(run, "verify", rule, {"verdict": word, "size": 10, "blocks": 1, "rounds": 1})
+    code = {"PASS": Code.PASSED, "INCONCLUSIVE": Code.POSSIBLE_LOSS, "FAIL": Code.BROKEN_RULE}[word]
+    conclusion = decide([Finding.of(Question.MESSAGES, code, "1 message in 1 round")], [Question.MESSAGES])
+    verdict = RunVerdict().with_rules([rule, {"verdict": word, "size": 10, "blocks": 1, "rounds": 1}])
+    write_verdict(run, verdict.with_conclusion(conclusion, "verify", NOON))
     on_page = describe_verdict(RunReader(find_recorded_evidence(run)).read_saved_verdict())
     assert on_page["verdict"] == shown
     assert ("has grown" in on_page["text"]) == ("1 message in 1 round" in on_page.get("before", "")) == (word != "FAIL")
