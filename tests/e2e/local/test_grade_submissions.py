@@ -83,14 +83,7 @@ def test_students_are_graded_at_once_by_the_required_promises(tmp_path):
 )
 def test_only_a_required_promise_that_is_kept_in_a_whole_grading_passes(changes, grade, outcome, scores):
     script = runpy.run_path(str(SCRIPT))
-    summary = {
-        "verdict": "FAIL",
-        "reason": "broken-rule",
-        "contract": [],
-        "runs_left": 0,
-        "sentence": "",
-        "notes": [],
-    } | changes
+    summary = SUMMARY | {"verdict": "FAIL", "reason": "broken-rule"} | changes
     rows = [{"promise": "order", "means": "", "grade": grade}, {"promise": "minority", "means": "", "grade": "broken"}, summary]
     assert script["decide_outcome"](summary, [grade]) == outcome
     assert read_scores(script["build_gradescope_results"](rows, ["order"], "")) == scores
