@@ -55,7 +55,7 @@ POLL_SECONDS = 0.1
 FAILED = 1  # this and the next two are exit codes of votesync
 ENVIRONMENT = 4
 TIMED_OUT = 124
-DETAIL_LINES = 20  # of each run
+DETAIL_LINES = 40  # of each run
 FEEDBACK_WIDTH = 120
 
 Row = dict[str, Any]
@@ -197,27 +197,17 @@ def remove_images(name: str) -> None:
         run_docker("image", "rm", *tags)
 
 
-def read_rows(done: subprocess.CompletedProcess[str]) -> list[Row]:
-    """Return the rows that a command has printed as JSON. Raises: NotGraded unless the last one has a result."""
-    rows = [json.loads(line) for line in done.stdout.split("\n") if line]
-    if not rows or "verdict" not in rows[-1]:
+def read_result(done: subprocess.CompletedProcess[str]) -> Row:
+    """Return the last row that a command has printed as JSON. Raises: NotGraded unless it has a result."""
+    row: Row = json.loads(done.stdout.strip().rpartition("\n")[2] or "{}")
+    if "verdict" not in row:
         raise NotGraded(quote_error(done))
-    return rows
+    return row
 
 
-def list_details(rows: list[Row]) -> Iterator[str]:
-    """Yield what supports the result of `verify` or `chaos`: the first cause with its lines, the notes and the idle nodes."""
-    summary = rows[-1]
+def list_details(summary: Row) -> Iterator[str]:
+    """Yield what supports the result of `chaos`: the violation, and the nodes that have stopped writing."""
     yield from summary.get("violation", ())
-    causes = [cause["cause"] for cause in summary.get("causes", ())]
-    broken = [row for row in rows if row.get("counterexample")]
-    # The other violations may follow from the first cause. A difference in the format explains none of them.
-    for row in sorted(broken, key=lambda row: (row["rule"] == "framing", row["rule"] not in causes))[:1]:
-        example = row["counterexample"]
-        yield f"The first case: {example['what']}."
-        yield from (f"  {place['line'] or ''} | {' '.join(place['text'].split())}" for place in example["places"])
-        yield example.get("hint", "")
-    yield from summary.get("notes", ())
     if summary["idle_nodes"]:
         yield "The last line that each node has printed:"
         yield from (f"  {node['name']} | {node['last_line'] or '(nothing)'}" for node in summary["idle_nodes"])
@@ -291,18 +281,18 @@ def check_calm_run(project: Project, result: Path, options: argparse.Namespace) 
     verify = project.run_votesync(f"{words} --json")
     (result / "verify.jsonl").write_text(verify.stdout, "utf-8")
     (result / "output.txt").write_bytes(project.read_output())
-    rows = read_rows(verify)
-    project.run_votesync(words)
+    summary = read_result(verify)
+    text = project.run_votesync(words).stdout  # only the text quotes what the services have printed
     record_last_lines(project)
-    if "messages_by_client" not in rows[-1]:
-        raise NotGraded(f"The project runs votesync's own node. The result of `verify` is {rows[-1]['verdict']}.")
+    if "messages_by_client" not in summary:
+        raise NotGraded(f"The project runs votesync's own node. The result of `verify` is {summary['verdict']}.")
     notes = [] if has_ended else ["The run had not ended at its time limit. To let it finish, raise --seconds."]
-    if not has_ended and rows[-1]["reason"] == "missing-messages":  # the nodes may yet write them
+    if not has_ended and summary["reason"] == "missing-messages":  # the nodes may yet write them
         raise NotGraded(notes[0])
     if project.other_services:
         notes.append(f"These services are neither nodes nor clients, so none was checked: {', '.join(project.other_services)}.")
     command = f"{format_commands(project, f'wait --idle {options.idle}')}; votesync {words}"
-    return Run(rows[-1], list(list_details(rows)), command, " ".join(notes))
+    return Run(summary, [text], command, " ".join(notes))
 
 
 def check_slow_run(project: Project, result: Path, options: argparse.Namespace, *, has_other_services: bool) -> Run:
@@ -312,13 +302,13 @@ def check_slow_run(project: Project, result: Path, options: argparse.Namespace, 
         words += " --fresh"
     elif error := start_project(project):
         raise NotGraded(error)
-    rows = read_rows(project.run_votesync(f"{words} --json", options.pauses + COMMAND_SECONDS))
+    summary = read_result(project.run_votesync(f"{words} --json", options.pauses + COMMAND_SECONDS))
     (result / "output-under-pauses.txt").write_bytes(project.read_output())
-    details = list(list_details(rows))
-    answers = map(format_answer, rows[-1]["answers"])
-    project.transcript.append("\n".join([f"$ votesync {words}", *details, *answers, rows[-1]["sentence"], ""]))
+    details = list(list_details(summary))
+    answers = map(format_answer, summary["answers"])
+    project.transcript.append("\n".join([f"$ votesync {words}", *details, *answers, summary["sentence"], ""]))
     record_last_lines(project)
-    return Run(rows[-1], details, format_commands(project, words) if has_other_services else f"votesync {words}")
+    return Run(summary, details, format_commands(project, words) if has_other_services else f"votesync {words}")
 
 
 def select_answers(calm: Run, slow: Run | None) -> list[Row]:

@@ -1,6 +1,5 @@
 """examples/check_projects.py repeats the results of `verify` and `chaos` in its table and its feedback."""
 
-import json
 import runpy
 import subprocess
 import sys
@@ -27,7 +26,7 @@ def build_run(findings, needs, command, idle_nodes=()):
     """Return a run in which each question without a finding has the answer yes."""
     passes = [Finding.of(question, Code.PASSED, "it holds") for question in Question]
     row = decide([*findings, *passes], needs)._replace(idle_nodes=idle_nodes).to_json()
-    return Run(row, list(SCRIPT["list_details"]([row])), command)
+    return Run(row, list(SCRIPT["list_details"](row)), command)
 
 
 def calm_run(*findings, idle_nodes=()):
@@ -107,27 +106,13 @@ def test_a_hang_shows_the_last_line_of_each_node(tmp_path):
     assert "has printed:\n  a | waiting for b\n  b | (nothing)\n" in write_feedback(tmp_path, calm)[1]
 
 
-def test_the_feedback_quotes_the_lines_of_a_mistake(tmp_path):
+def test_the_table_has_the_result_that_verify_has_printed(tmp_path):
     messages = "".join(f"Container 0\nMensagem: client {n} time: {time} - message: 1\n" for n, time in enumerate((200, 100)))
     (tmp_path / "output.txt").write_text(f"{messages}{'#' * 56}\n", "utf-8")
-    rows = list(map(json.loads, votesync(tmp_path, "verify", "output.txt", "--json", code=1).stdout.splitlines()))
-    cells, feedback = write_feedback(tmp_path, Run(rows[-1], list(SCRIPT["list_details"](rows)), "votesync verify"))
+    row = SCRIPT["read_result"](votesync(tmp_path, "verify", "output.txt", "--json", code=1))
+    cells, feedback = write_feedback(tmp_path, Run(row))
     assert (cells["outcome"], cells["reason"], cells["messages"]) == ("FAIL", "broken-rule", 2)
-    assert feedback.startswith(rows[-1]["sentence"])
-    assert "  3 | Container 0 Mensagem: client 1 time: 100 - message: 1" in feedback
-
-
-@pytest.mark.parametrize(
-    ("rules", "causes", "quoted"),
-    [
-        pytest.param(["order", "complete"], ["complete"], "complete", id="one violation follows from another"),
-        pytest.param(["framing", "order"], ["framing", "order"], "order", id="the format differs before a mistake"),
-    ],
-)
-def test_the_feedback_quotes_the_cause(rules, causes, quoted):
-    rows = [{"rule": rule, "counterexample": {"what": rule, "places": []}} for rule in rules]
-    summary = {"causes": [{"cause": cause} for cause in causes], "idle_nodes": []}
-    assert next(SCRIPT["list_details"]([*rows, summary])) == f"The first case: {quoted}."
+    assert feedback.startswith("FAIL: a round is not sorted by timestamp.\n")
 
 
 def test_the_feedback_has_the_output_of_a_failed_build_as_text(tmp_path):
@@ -141,7 +126,7 @@ def test_the_feedback_has_the_output_of_a_failed_build_as_text(tmp_path):
 def test_a_long_error_keeps_its_beginning_and_its_end(tmp_path):
     error = "\n".join(["The build has failed.", *["step " * 50] * 40, "No such package."])
     lines = write_feedback(tmp_path, Run.of_failed_start(error, "votesync up --fresh"))[1].splitlines()
-    assert len(lines) == 32
+    assert len(lines) == 52
     assert {"The build has failed.", "No such package.", "  votesync up --fresh"} <= set(lines)
 
 
