@@ -27,6 +27,7 @@ from votesync_cli.lab.grade.failure_report import (
 from votesync_cli.lab.grade.stall import EARLY_ANSWER_HINT, MORE_TIME_HINT, Stall
 from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialMessage, WrongLastSeq
 from votesync_cli.sections.reader import find_overlaps
+from votesync_cli.verify.summary import describe_report
 from votesync_cli.verify.verdict import Status, Verdict
 
 TEXT_PROTOCOL_REASON = "the text protocol cannot show it"
@@ -138,7 +139,9 @@ def _failed_rules(trial: Trial, promise: str) -> Iterator[FailureReport]:
                 suggests_deadlock = stall.is_silent and is_unexplained
                 failure_report = replace(failure_report, hint=EARLY_ANSWER_HINT, suggests_deadlock=suggests_deadlock)
             assert trial.report is not None  # it has the verdict
-            yield replace(failure_report, lines=(*failure_report.lines, ("verify", trial.report.sentence)))
+            yield replace(
+                failure_report, lines=(*failure_report.lines, ("verify", f"{describe_report(trial.report, 'The file')}."))
+            )
 
 
 def _unanswered(trial: Trial, awaited: PhaseOutcome) -> Iterator[FailureReport]:
