@@ -56,20 +56,9 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None, idle: Idl
       votesync wait --idle 15     for clients that never exit
     """
     with open_project(global_options, only_reads=True) as (engine, project):
-        can_send = project.node_protocol == "json"  # nodes with another protocol may crash on `send`
-        lacks_end = idle is None and not project.clients and not project.declared_file
-        if lacks_end and project.other_services:
-            raise Inconclusive(
-                f"{project.file.name} declares no service as a client. {describe_other_services(project.other_services)}",
-                f"{DECLARE_CLIENT_HINT} Or send messages with {format_command('send')}." if can_send else DECLARE_CLIENT_HINT,
-            )
-        if lacks_end and not project.node_kind.is_built_in:  # nothing shows whether the user's nodes work
-            raise Inconclusive(
-                f"{project.file.name} has no clients to wait for.",
-                f"Send messages with {format_command('send')}." if can_send else DECLARE_CLIENT_HINT,
-            )
         deadline = float("inf") if timeout is None else time.monotonic() + timeout
-        if lacks_end:
+        if idle is None and not project.clients and not project.declared_file:
+            _require_own_nodes_only(project)
             _require_ability_to_write(engine, project, deadline)
             return CommandResult(("There are no clients to wait for, and the cluster can write.",), [])
         if not project.node_kind.is_built_in:
@@ -95,6 +84,21 @@ def wait(global_options: GlobalOptions, timeout: TimeoutOption = None, idle: Idl
             return summary
         rest = f", with {plural(running, 'client')} still running" if running else ""
         return replace(summary, page=(f"{project.output.name} has not grown for {idle:g}s{rest}.", *summary.page[1:]))
+
+
+def _require_own_nodes_only(project: ComposeProject) -> None:
+    """Make sure that a project without clients has only nodes that can say whether they work. Raises: Inconclusive."""
+    can_send = project.node_protocol == "json"  # nodes with another protocol may crash on `send`
+    if project.other_services:
+        raise Inconclusive(
+            f"{project.file.name} declares no service as a client. {describe_other_services(project.other_services)}",
+            f"{DECLARE_CLIENT_HINT} Or send messages with {format_command('send')}." if can_send else DECLARE_CLIENT_HINT,
+        )
+    if not project.node_kind.is_built_in:  # nothing shows whether the user's nodes work
+        raise Inconclusive(
+            f"{project.file.name} has no clients to wait for.",
+            f"Send messages with {format_command('send')}." if can_send else DECLARE_CLIENT_HINT,
+        )
 
 
 def _require_ability_to_write(engine: Engine, project: ComposeProject, deadline: float) -> None:
