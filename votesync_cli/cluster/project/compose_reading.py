@@ -13,7 +13,7 @@ from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
 from votesync_cli.cluster.project.compose.sources import ComposeSources
 from votesync_cli.cluster.project.node_source import PACKAGE
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import ComposeFileError, VotesyncError
 from votesync_cli.programs import command_output, find_compose
 
@@ -42,8 +42,12 @@ def list_file_options(files: Sequence[Path], *, is_found: bool) -> list[str]:
 def retry_with_compose(error: ComposeFileError, sources: ComposeSources, name: str | None, text: str | None) -> ComposeProject:
     """Return what Compose makes of files in which votesync has found an error. Raise that error if Compose cannot help."""
     whole = _ask_compose(sources, name, text, ()) if _has_key(_UNREAD_KEY, sources, text) else None
+    if isinstance(whole, NoNodeService) and isinstance(error, NoNodeService) and not error.inactive_nodes:
+        error.hint = whole.hint  # it describes the services with what they inherit
     # What Compose prints lacks the services of other profiles.
-    if whole is None or (whole.has_assumed_roles and isinstance(error, NoNodeService) and error.inactive_nodes):
+    if not isinstance(whole, ComposeProject) or (
+        whole.has_assumed_roles and isinstance(error, NoNodeService) and error.inactive_nodes
+    ):
         raise error
     error.is_left_to_compose = True
     return replace(whole, start_obstacle=error)
@@ -59,7 +63,7 @@ def complete_with_compose(
     if not (project.node_kind.is_hand_written and may_have_more and _has_key(key, sources, text)):
         return project
     whole = _ask_compose(sources, name, text, () if project.has_assumed_roles else project.other_services)
-    if whole is None:
+    if not isinstance(whole, ComposeProject):
         return replace(project, is_partly_read=obstacle is not None and obstacle.is_left_to_compose)
     has_same_services = {each.name for each in whole.services} == {each.name for each in project.services}
     if has_same_services and not (obstacle and obstacle.is_left_to_compose):
@@ -88,17 +92,21 @@ def _has_key(key: re.Pattern[str], sources: ComposeSources, text: str | None) ->
     return authorship(texts[0]) == "foreign" and any(map(key.search, texts))
 
 
-def _ask_compose(sources: ComposeSources, name: str | None, text: str | None, others: Sequence[str]) -> ComposeProject | None:
-    """Return the project as Compose reads it, if it has nodes of the user's. The `others` have no role in the files."""
+def _ask_compose(
+    sources: ComposeSources, name: str | None, text: str | None, others: Sequence[str]
+) -> ComposeProject | NoNodeService | None:
+    """Return the project as Compose reads it, if it has nodes of the user's, or why it has none. The `others` have no role."""
     command = find_current_compose()
     name = read_project_name(sources, name)
     options = list_compose_options(name, sources.files, is_found=sources.is_found)
     # As YAML, because the JSON lacks the `x-votesync` of a service.
     flattened = command_output([*command, *options, "config"], QUERY_TIMEOUT) if command else ""
-    with suppress_and_log(ComposeFileError):  # then the first reading counts
+    try:
         project = load_flattened(sources, name, _read_texts(sources, text), flattened, others)
-        return project if project.node_kind.is_hand_written else None
-    return None
+    except ComposeFileError as error:  # then the first reading counts
+        log_suppressed_error()
+        return error if flattened and isinstance(error, NoNodeService) else None
+    return project if project.node_kind.is_hand_written else None
 
 
 def is_left_to_compose(sources: ComposeSources) -> bool:

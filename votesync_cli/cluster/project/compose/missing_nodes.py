@@ -44,7 +44,8 @@ def explain_missing_nodes(
     services = [read_as_client(source, name, directory, environment, []) for name in names]
     services = [replace(service, replicas=count_containers(source, service.name)) for service in services]
     for service in services:
-        description = _describe_exclusion(source, service, declared_file) or describe_mounts(service, directory, declared_file)
+        description = _describe_exclusion(source, service, declared_file) or _describe_unread_mounts(source, service)
+        description = description or describe_mounts(service, directory, declared_file)
         names_by_description.setdefault(description, []).append(service.name)
     descriptions = [f"  {', '.join(group)}: {description}" for description, group in names_by_description.items()]
     rule = _RULE
@@ -66,6 +67,13 @@ def _describe_exclusion(source: ComposeDocument, service: Service, declared_file
     if service.replicas != 1 and not (declared_file and service.replicas):
         return f"{service.replicas} replicas, but each node needs a service of its own"
     return ""
+
+
+def _describe_unread_mounts(source: ComposeDocument, service: Service) -> str:
+    """Return a description of a service that takes its mounts from another place, or ""."""
+    if service.volumes or "extends" not in source.merge_service(service.name, {"extends": True}):
+        return ""
+    return "the mounts of `extends`, which votesync can read only with `docker compose`, version 2 or newer"
 
 
 def describe_mounts(service: Service, directory: Path, declared_file: Path | None = None) -> str:

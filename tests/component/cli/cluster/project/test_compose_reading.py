@@ -9,6 +9,7 @@ from node_runtime.platform import IS_POSIX
 from tests.compose.real import require_compose
 from tests.support.cli import votesync
 from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
+from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
 from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.loading import load_project
 
@@ -80,6 +81,27 @@ def test_nodes_without_peers_may_inherit_their_mount_and_keep_their_positions(tm
     assert [(node.name, node.id) for node in project.nodes] == [("z", 0), ("a", 1)]
 
 
+def refuse_inherited_mounts(directory):
+    extending = {"extends": {"file": "other.yml", "service": "base"}}
+    base = {"image": "node", "volumes": ["./data:/data"]}
+    sources = write_files(directory, {"services": {"a": extending, "b": extending}}, {"base": base})
+    with pytest.raises(NoNodeService) as refusal:
+        load_project(sources, "lab")
+    return refusal.value.hint
+
+
+def test_a_refusal_names_the_mounts_that_services_inherit(tmp_path, calls):
+    hint = refuse_inherited_mounts(tmp_path)
+    assert "  a, b: ./data\n" in hint
+    assert "VOTESYNC_OUTPUT=data/" in hint
+    assert "volumes:" not in hint, "the user is not told to add a mount"
+
+
+def test_without_compose_a_refusal_says_that_the_inherited_mounts_were_not_read(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert "  a, b: the mounts of `extends`, which votesync can read only with" in refuse_inherited_mounts(tmp_path)
+
+
 def test_a_warning_about_what_compose_has_read_names_a_line_of_the_users_file(tmp_path, calls):
     sources = write_files(tmp_path, {"services": EXTENDING}, {"base": {"image": "node"}})
     assert load_project(sources, "lab").warnings[0].startswith("compose.yml:1: a: no directory")
@@ -108,5 +130,5 @@ def test_without_compose_verify_checks_the_usual_file_and_says_what_it_does_not_
         f"Container 1 \nMensagem: client 1 time: 1 - message: 1\n{'#' * 56}\n", "utf-8"
     )
     printed = " ".join(votesync(tmp_path, "verify", "--engine", "local", PATH=str(tmp_path)).stdout.split())
-    assert "1 block in 1 round" in printed
+    assert "1 message in 1 round" in printed
     assert "only Compose can read all of compose.yml" in printed
