@@ -210,6 +210,14 @@ class Executor:
         """Append the new rounds to the journal. Return the inputs that the core needs immediately."""
         persist_us = 0
         if output.rounds:
+            # The followers may decide a round although this node is killed during its fsync, so its ballot is logged now.
+            due = 0
+            for count, event in enumerate(output.trace, 1):
+                if event["event"] == "ballot":
+                    due = count
+            for event in output.trace[:due]:
+                self._driver.trace(event)
+            del output.trace[:due]
             self._driver.flush()  # send the ballots first, so that the followers fsync in parallel
             persist_us = self._persist(output.rounds)
         for event in output.trace:

@@ -24,7 +24,7 @@ class EventLog:
         self._write = write
         self._line = 0  # numbers the events, so that readers of the vote log can detect a gap
         self.pending: list[dict[str, Any]] = []
-        self.has_pending_grant = False
+        self.has_urgent_event = False  # it has to be written before the queued messages are sent
         self.step_time: tuple[float, int] | None = None  # wall time and ticks for the events of the current step
         self.dropped = 0  # events that did not fit into the vote log
         self._dropped_reported = 0  # how many of them a `dropped` event has reported
@@ -36,8 +36,8 @@ class EventLog:
         if event["event"] not in EVENT_TYPES:
             fields = {name: value for name, value in event.items() if name not in ("event", "term")}
             event = votelog.build_note(event["event"], fields)
-        elif event["event"] == "grant":
-            self.has_pending_grant = True
+        elif event["event"] in ("ballot", "grant"):
+            self.has_urgent_event = True
         wall, ticks = self.step_time or (self._clock.wall(), self._clock.steady())
         event.setdefault("term", self._state.term)
         self._line += 1
@@ -62,7 +62,7 @@ class EventLog:
         """Write the queued events. If the vote log is full, drop them and log their count later (invariant 70)."""
         events = self.pending
         self.pending = []
-        self.has_pending_grant = False
+        self.has_urgent_event = False
         unreported = self.dropped - self._dropped_reported
         if unreported:
             self.add("dropped", count=unreported, last=self._state.log.last.index)  # appends to `pending`

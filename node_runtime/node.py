@@ -177,8 +177,8 @@ class Node:
     # --- calls from the executor (`Driver`) and the backend (`RunningNode`) ---
 
     def flush(self) -> None:
-        """Send the queued messages. Log a grant first: if this node is killed, no other log shows who had the permission."""
-        if self.events.has_pending_grant:
+        """Send the queued messages. Log a ballot or a grant first: if this node is killed, no other log has its content."""
+        if self.events.has_urgent_event:
             self.events.write_pending()
         self.transport.flush()
 
@@ -246,7 +246,7 @@ class Node:
         self.events.step_time = None
 
         if self.transport.dirty:  # as in `flush`
-            if self.events.has_pending_grant:
+            if self.events.has_urgent_event:
                 self.events.write_pending()
             self.transport.flush()
         if self.gateway.dirty or self.gateway.pacer.backlog or self.gateway.readers.idle:

@@ -36,6 +36,7 @@ class Process:
         self.now = 0
         self.fsyncs = 0
         self.done: list[str] = []
+        self.logged: list[tuple[str, tuple[str, ...]]] = []  # each event, and what was done before it
         self.inbox: list[Input] = []
         self.said: list[PeerMessage] = []
         self.acks: list[tuple[str, int]] = []
@@ -70,7 +71,8 @@ class Process:
         self.inbox.append(self.executor.sync_file(index))
 
     def trace(self, event: dict[str, Any]) -> None:
-        assert event["event"]
+        self._note_disk()
+        self.logged.append((event["event"], tuple(self.done)))
 
     def ticks(self) -> int:
         self._note_disk()
@@ -127,6 +129,13 @@ def alone(disk: SimDisk) -> Process:
 def test_invariant_01_both_copies_of_the_vote_are_fsynced_before_it_is_sent(disk):
     done = Process(disk).run(Received(1, VoteRequest(3, 0, 0, pre=False)))
     assert done == ["pwrite state", "fdatasync state"] * 2 + ["say VoteReply"]
+
+
+def test_a_ballot_is_logged_once_before_it_is_sent_or_stored_so_that_a_kill_cannot_lose_it(disk):
+    process = alone(disk)
+    done = process.run(Submitted([make_message()], process)) + process.run(after=100)
+    assert "fdatasync journal" in done
+    assert [before for event, before in process.logged if event == "ballot"] == [()]
 
 
 def test_invariant_66_the_first_timer_starts_when_the_disk_is_done(disk):
