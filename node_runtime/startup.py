@@ -10,7 +10,7 @@ from node_runtime.core.log import KEPT_BYTES, ORIGIN, Log
 from node_runtime.core.state import Compaction, Identity, Limits, Timing
 from node_runtime.disk.journal import Journal
 from node_runtime.disk.shared_file import PrefixCheck, SharedFile, claim_file, find_last_message
-from node_runtime.disk.stop_mark import StopMark, is_as_stopped
+from node_runtime.disk.stop_mark import read_size_at_stop
 from node_runtime.disk.storage import Storage, disk_errors, make_dir
 from node_runtime.errors import ConfigError, SharedFileError
 from node_runtime.protocol.checkpoint import Checkpoint
@@ -48,8 +48,8 @@ def open_node(
         _check_prefix(config, prefix, log, log.round(synced).end)
     core = _make_core(config, log, journal, synced, copied, ticks)
     core.state.file.last_message = find_last_message(file.read, log.round(log.decided).end, prefix.size)
-    if not config.has_copy and is_as_stopped(storage, marker_dir, StopMark(log.last.term, log.last.index, prefix.size)):
-        core.state.size_at_stop = prefix.size
+    if not config.has_copy:
+        core.state.seen_size = max(prefix.size, read_size_at_stop(storage, marker_dir))
     damaged = tuple([file_range for file_range in prefix.bad_ranges if file_range.end <= log.base.end])
     core.state.compaction = Compaction(
         config.tunables.checkpoint_bytes, config.tunables.keep == "recent", journal.checkpoints.last_two, damaged

@@ -115,29 +115,24 @@ def _on_scrubbed(core: CoreState, compared: Compared) -> None:
 
 
 def _log_repair(core: CoreState, compared: Compared) -> None:
-    """Log and count a comparison that has changed the file. It was damaged, unless only new rounds had to be added."""
+    """Log and count a comparison that has changed the file. It counts as damage only if that is known."""
     end = core.log.round(compared.index).end
-    if _was_written(core, compared.first_changed):
+    if _is_known_as_written(core, compared.first_changed):
         damage.record_repair(core, Damage(FILE, compared.first_changed, end))
     else:
         core.counters["repairs"] += 1
-    core.trace("repair", start=core.log.round(compared.after).end, end=end, changed=compared.changed)
+    start = core.log.round(compared.after).end
+    core.trace("repair", start=start, end=end, changed=compared.changed, first=compared.first_changed)
 
 
-def _was_written(core: CoreState, offset: int) -> bool:
-    """Return whether the file has had the decided byte at `offset` before."""
-    known_round = max(core.file.known_round, core.last_in_file)
-    if core.log.find_offset(offset) < known_round:
-        return True
-    if core.has_copy or core.seen_written:
-        return False
-    # All nodes were down, and their journals do not tell how far they had written. If they left no mark, assume the worst.
-    return core.size_at_stop is None or offset < core.size_at_stop
+def _is_known_as_written(core: CoreState, offset: int) -> bool:
+    """Return whether the file is known to have had a byte at `offset`. A later one may never have been written."""
+    return offset < core.seen_size or core.log.find_offset(offset) < max(core.file.known_round, core.last_in_file)
 
 
 def find_known_size(core: CoreState) -> int | None:
     """Return a size that the shared file is known to have reached. None for a copy, or if a cut may not have been found yet."""
-    is_checked = core.seen_written or core.file.state is FileState.GOOD or core.size_at_stop is not None
+    is_checked = core.seen_written or core.file.state is FileState.GOOD
     if core.has_copy or not is_checked:
         return None
     written = min(core.last_in_file, core.log.decided)

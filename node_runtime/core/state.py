@@ -475,7 +475,7 @@ class CoreState:
     file: FileHealth
     file_error: str = ""  # the last disk error on the file, until an operation succeeds again
     seen_written: bool = False  # a round has been reported as written since this node started
-    size_at_stop: int | None = None  # with which the nodes left the shared file, if it still had that size at the start
+    seen_size: int = 0  # of the shared file at the start of this node, or at the last stop if that is more
 
     # Health
     progress: ClusterProgress = field(default_factory=ClusterProgress)

@@ -277,7 +277,7 @@ class SharedFile:
 
     def mark_stop(self, marker_dir: str, term: int, index: int, known_size: int) -> None:
         """Record the size of the file, or `known_size` if it has just been cut. `term` and `index` name the last round."""
-        with suppress(OSError):  # the node has to stop anyway, and without a mark its next start reports more, never less
+        with suppress(OSError):  # the node has to stop anyway, and the mark never changes what is repaired
             info = self._storage.stat(self.path)
             if info is not None:
                 write_stop_mark(self._storage, marker_dir, StopMark(term, index, max(info.size, known_size)))

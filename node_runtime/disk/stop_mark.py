@@ -47,17 +47,13 @@ def write_stop_mark(storage: Storage, marker_dir: str, mark: StopMark) -> None:
             storage.unlink(f"{marker_dir}/{outdated.name}")
 
 
-def is_as_stopped(storage: Storage, marker_dir: str, found: StopMark) -> bool:
-    """Return whether the file has the size with which its nodes left it, and the log has not grown since.
+def read_size_at_stop(storage: Storage, marker_dir: str) -> int:
+    """Return the largest size with which a node has left the file; 0 without a mark.
 
     Raises: DiskError.
     """
     with disk_errors(marker_dir):
-        marks = _list_marks(storage, marker_dir)
-    if not marks:
-        return False
-    highest = _merge_marks(marks)
-    return found.size == highest.size and found <= highest
+        return max((mark.size for mark in _list_marks(storage, marker_dir)), default=0)
 
 
 def _list_marks(storage: Storage, marker_dir: str) -> set[StopMark]:

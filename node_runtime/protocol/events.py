@@ -548,11 +548,12 @@ class Handover(ClusterEvent):
 
 
 class Repair(ClusterEvent):
-    """A new leader compared these bytes of the file with its log and rewrote `changed` of them."""
+    """A new leader compared these bytes of the file with its log and rewrote `changed` of them, from byte `first` on."""
 
     start: int
     end: int
     changed: int
+    first: int | None = None
     severity = "event"
     topic = "reports"
 

@@ -1,4 +1,4 @@
-"""A node logs `repaired` whenever it restores bytes that the file already had, and only then (invariant 104)."""
+"""A node logs `repaired` whenever it restores bytes that it knows the file to have had, and only then (invariant 104)."""
 
 import pytest
 
@@ -50,7 +50,7 @@ def test_invariant_104_a_new_leader_logs_the_damage_that_it_finds():
     assert [row[1:] for row in repaired(group)] == [("file", 0, len(group.file))]
 
 
-@pytest.mark.parametrize(("copies", "synced"), [(False, 0), (False, 2), (True, 2)])
+@pytest.mark.parametrize(("copies", "synced"), [(False, 2), (True, 2)])
 def test_invariant_104_a_file_that_was_deleted_while_the_nodes_were_stopped_is_a_repair(copies, synced):
     rounds = chain_rounds((1, [make_message("a", 1)]), (1, [make_message("a", 2, 2)]))
     group = Group(1, copies=copies)
@@ -75,6 +75,19 @@ def test_invariant_104_a_round_that_the_last_leader_left_unwritten_is_no_damage(
     group.paused.add(0)
     group.advance(3000)
     assert any(event["changed"] for _, event in logged(group, "repair"))
+    assert repaired(group) == []
+
+
+def test_invariant_104_a_first_round_that_nobody_has_written_is_no_damage():
+    group = Group(3)
+    group.elect(0)
+    group.advance(50)
+    group.drop = lambda sender, receiver, message: isinstance(message, Grant)
+    group.submit(2, make_message("s2", 1, 50, 2))
+    group.advance(20)
+    group.paused.add(0)
+    group.advance(3000)
+    assert [event["first"] for _, event in logged(group, "repair") if event["changed"]] == [0]
     assert repaired(group) == []
 
 

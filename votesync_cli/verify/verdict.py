@@ -203,12 +203,6 @@ class FileRepair:
     end: int
     kept: str = ""
     lines: tuple[int, int] | None = None  # the first and the last of them in the checked file, if they are known
-    was_written: bool = False  # a node has logged that it wrote the first of them
-
-    @property
-    def proves_change(self) -> bool:
-        """Whether the file is known to have been changed. Otherwise, the bytes may have been missing since all nodes died."""
-        return bool(self.kept) or self.was_written
 
 
 @dataclass(frozen=True, slots=True)
@@ -549,7 +543,6 @@ def _describe_repairs(report: Report) -> Iterator[str]:
         if repair.lines:
             first, last = repair.lines
             part = f"line {first}" if first == last else f"lines {first} to {last}"
-        state = "damaged" if repair.proves_change else "incomplete"
-        yield f"Node {repair.node} found {file} {state} at {time}, and repaired {part}."
+        yield f"Node {repair.node} found {file} damaged at {time}, and repaired {part}."
         if repair.kept:
             yield f"  What it replaced is in {repair.kept}."

@@ -7,9 +7,9 @@ or the absence of lines is left to `log_order`. Memory: one to two kilobytes per
 from __future__ import annotations
 
 from array import array
-from bisect import bisect_left, bisect_right
+from bisect import bisect_right
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from itertools import chain
 from math import inf
@@ -104,6 +104,9 @@ class VoteIndex:
         self.leaders: dict[int, int] = {}  # by term
         self.repairs: set[tuple[int, int]] = set()  # byte ranges that a node rewrote without a grant
         self._repair_parts: set[FileRepair] = set()  # one for each `kept`, and for each `repaired` of the file
+        self._additions: list[tuple[int, FileRepair]] = []  # the term, and what its leader wrote without a grant
+        self._written_sizes = array("d")  # the time and the position of each `written`
+        self._elected_at: dict[int, float] = {}  # by term
         self.written_size = 0  # bytes of the file that were reported as written
         self.order = LogOrderChecker()
         self.has_built_in_node = False  # a node has logged the state of its journal
@@ -143,6 +146,9 @@ class VoteIndex:
         voters = Voters(len(ids), sum(1 << node for node in ids), _read(event, "term"))
         if index not in self.member_lists or self.member_lists[index].term < voters.term:
             self.member_lists[index] = voters
+
+    def _on_leader(self, event: Event) -> None:
+        self._elected_at[_read(event, "term")] = event["ts"]
 
     def _on_ballot(self, event: Event) -> None:
         ballot = LoggedBallot(
@@ -199,27 +205,27 @@ class VoteIndex:
 
     def _on_written(self, event: Event) -> None:
         index = _read(event, "round")
-        self.written_size = max(self.written_size, _read(event, "position") if "position" in event else 0)
+        position = _read(event, "position") if "position" in event else 0
+        self.written_size = max(self.written_size, position)
+        self._written_sizes.extend((event["ts"], position))
         self.order.on_written(event, index)
 
     def _on_repair(self, event: Event) -> None:
         end = _read(event, "end") if "end" in event else 0
         if event.get("changed"):
             self.repairs.add((_read(event, "start"), end))
+            if "first" in event:
+                self._additions.append((_read(event, "term"), _make_repair(event, _read(event, "first"))))
         self.written_size = max(self.written_size, end)
         self.order.on_written(event, inf)
 
     def _on_repaired(self, event: Event) -> None:
         if _read(event, "part", str) == "file":
-            self._add_repair_part(event, "")
+            self._repair_parts.add(_make_repair(event, _read(event, "start")))
 
     def _on_kept(self, event: Event) -> None:
-        self._add_repair_part(event, printable_text(_read(event, "file", lambda name: str(name).encode())))
-
-    def _add_repair_part(self, event: Event, kept: str) -> None:
-        if not 0 <= event["ts"] < _MAX_TIME:
-            raise _InvalidFieldError("ts")
-        self._repair_parts.add(FileRepair(event["ts"], event["node"], _read(event, "start"), _read(event, "end"), kept))
+        kept = printable_text(_read(event, "file", lambda name: str(name).encode()))
+        self._repair_parts.add(_make_repair(event, _read(event, "start"), kept))
 
     def _on_turn(self, event: Event) -> None:
         key = _read_grant_key(event)
@@ -253,7 +259,8 @@ class VoteIndex:
         """Return the repairs of the file, oldest first. A node logs a repair in parts, which follow each other at once."""
         repairs: list[FileRepair] = []
         previous = None
-        for part in sorted(self._repair_parts, key=lambda part: (part.node, part.ts, not part.kept)):
+        parts = self._repair_parts.union(part for term, part in self._additions if self._was_written_before(term, part.start))
+        for part in sorted(parts, key=lambda part: (part.node, part.ts, not part.kept)):
             is_next_part = previous and previous.node == part.node and part.ts - previous.ts < _MAX_SECONDS_BETWEEN_PARTS
             if previous and is_next_part and (previous.kept or part.start >= previous.end):
                 first = repairs.pop()
@@ -262,16 +269,13 @@ class VoteIndex:
             else:
                 repairs.append(part)
             previous = part
-        written = self._select_written(sorted(repair.start for repair in repairs)) if repairs else ()
-        repairs.sort(key=lambda repair: repair.ts)
-        return tuple(replace(repair, was_written=repair.start in written) for repair in repairs)
+        return tuple(sorted(repairs, key=lambda repair: repair.ts))
 
-    def _select_written(self, offsets: Sequence[int]) -> set[int]:
-        """Return those of these sorted offsets that are in a turn which a node has written."""
-        written: set[int] = set()
-        for turn in self.written_turns():
-            written.update(offsets[bisect_left(offsets, turn.start) : bisect_left(offsets, turn.end)])
-        return written
+    def _was_written_before(self, term: int, offset: int) -> bool:
+        """Return whether this byte was logged as written before a term had its leader, which may not have known that."""
+        elected_at = self._elected_at.get(term, -inf)
+        sizes = zip(self._written_sizes[::2], self._written_sizes[1::2], strict=True)
+        return any(ts < elected_at and offset < size for ts, size in sizes)
 
     def count_votes(self) -> Counter[int]:
         """Return for each round the largest number of voters that voted for the same content. Learners do not count."""
@@ -393,6 +397,12 @@ class _NewestCluster:
         recreated_at = self.recreated_at.get(event["node"])
         if recreated_at and len(recreated_at) == self._generation and event["ts"] >= recreated_at[-1]:
             self.evidence.add(event)
+
+
+def _make_repair(event: Event, start: int, kept: str = "") -> FileRepair:
+    if not 0 <= event["ts"] < _MAX_TIME:
+        raise _InvalidFieldError("ts")
+    return FileRepair(event["ts"], event["node"], start, _read(event, "end"), kept)
 
 
 def load_votes(lines: Iterable[bytes]) -> VoteIndex:

@@ -15,6 +15,7 @@ from votesync_cli.cluster.project.moves import list_entries
 from votesync_cli.cluster.project.own_records import has_own_journal
 from votesync_cli.cluster.project.project_files import (
     read_engine_record,
+    translate_os_errors,
     write_file,
 )
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject, Service
@@ -211,6 +212,9 @@ def mark_recovered(project: ComposeProject, identities: Mapping[str, str]) -> No
             markers[f"node_{node.id}"] = f"{identities[node.name]}\n"
     for name, text in markers.items():
         write_file(find_markers_dir(project) / name, text)
+    with translate_os_errors(find_markers_dir(project)):
+        for stop_mark in list(find_markers_dir(project).glob("stopped-*")):  # the recovered file may be shorter
+            stop_mark.unlink()
 
 
 def runs_on_swarm(project: ComposeProject) -> bool:

@@ -117,6 +117,16 @@ def test_the_text_counts_the_lines_that_the_evidence_covers(tmp_path):
     assert replace(report(tmp_path, GOOD), unchecked_bytes=9).sentence.startswith("The first 110 lines of")
 
 
-def test_bytes_that_no_node_had_written_were_missing_but_not_damaged(tmp_path):
-    result = with_events(tmp_path, repaired(2e9, len(GOOD), len(GOOD) + 100))
-    assert "found the file incomplete" in below_table(result)[-1]
+@pytest.mark.parametrize(
+    ("elected_at", "first", "count"),
+    [
+        pytest.param(2e9, 40, 1, id="the file was cut while all nodes were dead"),
+        pytest.param(2e9, 10**6, 0, id="the last leader had not written these bytes"),
+        pytest.param(-1.0, 40, 0, id="a frozen leader wrote them too, but later"),
+    ],
+)
+def test_added_bytes_are_a_repair_only_if_they_had_been_written_before(tmp_path, elected_at, first, count):
+    written = {"event": "written", "ts": 1e9, "round": 10, "position": len(GOOD)}
+    elected = {"event": "leader", "ts": elected_at, "term": 2}
+    added = {"event": "repair", "ts": 2e9, "term": 2, "start": 0, "end": first + 100, "changed": 100, "first": first}
+    assert len(with_events(tmp_path, written, elected, added).repairs) == count

@@ -181,6 +181,12 @@ def test_a_file_of_the_other_mode_is_stale_unless_a_node_writes_it(tmp_path, kin
     assert name_paths(tmp_path, journals.stale_outputs(sketch_project(tmp_path, 2, kind, copies=copies))) == stale
 
 
+def test_a_recovery_forgets_the_size_of_the_old_file(tmp_path):
+    make_files(tmp_path, f"{MARKERS}/stopped-1-9-800")
+    journals.mark_recovered(sketch_project(tmp_path, 3), {})
+    assert not (tmp_path / MARKERS / "stopped-1-9-800").exists()
+
+
 def test_a_recovery_supersedes_every_marked_journal(tmp_path):
     project = sketch_project(tmp_path, 3)
     make_files(tmp_path, f"{MARKERS}/node_1={IDENTITY}\n")
