@@ -55,11 +55,16 @@ class HistoryChecker:
     """Checks all four rules in one pass, and finds the `swaps` for `session-order`.
 
     With `allows_any_node`, a block may name a node that its client did not send the message to. `noun` is the user's word
-    for a session.
+    for a session. A backup vouches for the blocks in the first `restored_size` bytes, so these need no history.
     """
 
-    def __init__(self, histories: Histories, *, allows_any_node: bool = False, noun: str = "session") -> None:
+    def __init__(
+        self, histories: Histories, *, allows_any_node: bool = False, noun: str = "session", restored_size: int = 0
+    ) -> None:
         self._histories = histories
+        self._restored_size = restored_size
+        self._restored_lines = 0  # of the blocks so far
+        self._restored: Counter[bytes] = Counter()  # blocks that no history has, by session
         self._allows_any_node = allows_any_node
         self._noun = noun
         self._sessions = {name: SessionMatcher(history) for name, history in histories.sessions.items()}
@@ -82,6 +87,9 @@ class HistoryChecker:
     def feed(self, batch: BlockBatch) -> None:
         """Match the blocks with the messages sent."""
         self._blocks += len(batch)
+        if batch.offset < self._restored_size:
+            last_lines = (line for line, end in batch.round_ends() if end >= self._restored_size)
+            self._restored_lines = next(last_lines, batch.last_line)
         if not (batch.is_uniform and self._feed_fast(batch)):
             for block in range(len(batch)):
                 self._feed_block(batch, block)
@@ -140,7 +148,7 @@ class HistoryChecker:
         if session is None:
             if not name:
                 self.add_unreadable(batch.body_of(block))
-            self._uncovered[name] += 1
+            self._count_unrecorded(batch, block)
             return
         history = session.history
         highest = history.first + session.expected - 1
@@ -173,7 +181,11 @@ class HistoryChecker:
         if match.kind is MatchKind.UNKNOWN and session.has_complete_history:
             self._add_invention(history, match.position, locate_block(batch, block))
         else:
-            self._uncovered[history.name] += 1
+            self._count_unrecorded(batch, block)
+
+    def _count_unrecorded(self, batch: BlockBatch, block: int) -> None:
+        is_restored = self._restored_lines and batch.line_of(block) <= self._restored_lines
+        (self._restored if is_restored else self._uncovered)[batch.sessions[block]] += 1
 
     def _check_content(self, history: SessionHistory, index: int, batch: BlockBatch, block: int) -> None:
         """Check that a recorded message may be in the file: not refused, with the acknowledged text, through its node."""
@@ -230,8 +242,8 @@ class HistoryChecker:
     # --- the results ---
 
     def recorded_sessions(self) -> set[bytes]:
-        """Return the sessions all of whose blocks are recorded messages."""
-        return self._sessions.keys() - self._uncovered.keys()
+        """Return the sessions all of whose blocks are recorded messages, or come from a backup."""
+        return (self._sessions.keys() | self._restored.keys()) - self._uncovered.keys()
 
     def disputed_sessions(self) -> set[bytes]:
         """Return the sessions whose only unrecorded blocks have replaced acknowledged messages. Call `finish` first."""
@@ -256,7 +268,8 @@ class HistoryChecker:
             real_time_detail = "each client has its own clock"
             real_time_coverage = Coverage(0, self._blocks, "message")
             real_time_needs = _NEEDS_COMMON_CLOCK
-        invention_detail = f"{plural(recorded, 'message')} found in the histories of {sessions}"
+        found = plural(recorded - self._restored.total(), "message")
+        invention_detail = f"{found} found in the histories of {sessions}"
         invention_coverage = Coverage(recorded - self._unknown_node, self._blocks, "message")
         loss_detail = f"{plural(acked, 'acknowledged message')} from {sessions}"
         no_loss = RuleResult("no-loss", loss_detail, self._losses, coverage, needs, has_compared_nothing=not acked)
@@ -267,7 +280,7 @@ class HistoryChecker:
         has_later_message = any(sent > first_ack for history in histories for sent in reversed(history.invoked))
         return (
             no_loss,
-            RuleResult("no-duplicate", f"{plural(recorded, 'message')} from {sessions}", self._duplicates, coverage, needs),
+            RuleResult("no-duplicate", f"{found} from {sessions}", self._duplicates, coverage, needs),
             RuleResult("no-invention", invention_detail, self._inventions, invention_coverage, needs_for_details),
             real_time._replace(has_compared_nothing=not has_later_message),
         )

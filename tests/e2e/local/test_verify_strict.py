@@ -7,6 +7,7 @@ import pytest
 
 from node_runtime.protocol.blocks import SEPARATOR
 from tests.support.rules import PASSES_ALL, passes_all_but, rules_needing
+from tests.support.waiting import until
 from votesync_cli.verify.promises import HISTORIES
 
 
@@ -31,3 +32,43 @@ def test_a_real_run_is_fully_checked_until_its_last_round_is_cut(make_cluster):
     for log in logs:
         numbers = [json.loads(line)["line"] for line in log.read_bytes().splitlines() if line.startswith(b"{")]
         assert numbers == list(range(1, len(numbers) + 1))
+
+
+def check_strictly(cluster, code):
+    return json.loads(cluster.cli("--json", "verify", "--strict", code=code).stdout.splitlines()[-1])["reason"]
+
+
+def test_a_backup_vouches_for_its_bytes_and_for_no_others(make_cluster, tmp_path):
+    original = make_cluster("original", 1)
+    original.up("--clients", "1", "--messages", "2")
+    original.await_clients()
+    original.cli("send", "before")
+    original.cli("backup", str(tmp_path / "log.tar.gz"))
+    original.cli("down")
+    restored = make_cluster("restored", 1)
+    restored.cli("restore", str(tmp_path / "log.tar.gz"), "-p", restored.directory.name)
+    restored.cli("up")
+    restored.await_clients()
+    assert check_strictly(restored, 0) == "passed"
+    restored.cli("send", "after")
+    assert check_strictly(restored, 0) == "passed"
+
+    for history in restored.directory.glob("shared_data/history/*.jsonl"):
+        history.unlink()
+    assert check_strictly(restored, 3) == "no-evidence"
+
+
+def test_the_vote_logs_show_a_cut_of_which_killed_nodes_know_nothing(make_cluster):
+    cluster = make_cluster("cut", 1)
+    cluster.up("--clients", "0")
+    cluster.cli("send", "one")
+    cluster.cli("kill", "all")
+    cluster.cli("start", "all")
+    assert check_strictly(cluster, 0) == "passed"
+    cluster.cli("send", "two")
+    cluster.cli("kill", "all")
+    data = cluster.data()
+    cluster.output.write_bytes(data[: data.index(SEPARATOR) + len(SEPARATOR)])
+    cluster.cli("start", "all")
+    until(lambda: cluster.data() == data, "the file is repaired")
+    assert check_strictly(cluster, 3) == "repaired"
