@@ -254,8 +254,8 @@ def _is_crash(service: ServiceState, node_kind: NodeKind) -> bool:
     return has_crashed(service)
 
 
-def gather_facts(report: Report, run_evidence: RunEvidence, evidence: Evidence) -> RunFacts:
-    """Return what the file and the services show now. Raises: OSError."""
+def _gather_state(report: Report, run_evidence: RunEvidence, evidence: Evidence) -> RunState:
+    """Return how the services stand. Raises: OSError."""
     services = sorted(run_evidence.services, key=lambda each: (each.role != "node", each.id, each.service))
     clients = [each for each in services if each.role == "client"]
     # A client that ended before any node began has sent nothing. It may be a job that prepares the directory.
@@ -266,7 +266,7 @@ def gather_facts(report: Report, run_evidence: RunEvidence, evidence: Evidence) 
         problems.clear()
     have_nodes_finished = have_all_nodes_finished(services)
     idle_nodes, written_at = find_idle_nodes(run_evidence)
-    state = RunState(
+    return RunState(
         finished_clients=[each.service for each in clients if has_finished(each) and (each.ended_at or inf) > began_at],
         running_clients=[each.service for each in clients if not (has_ended(each) or have_nodes_finished)],
         stopped_clients=_list_stopped(services, "client"),
@@ -283,6 +283,11 @@ def gather_facts(report: Report, run_evidence: RunEvidence, evidence: Evidence) 
         restart_errors=list(_describe_restart_errors(run_evidence)),
         write_obstacle=evidence.write_obstacle or _describe_waiting_messages(report, run_evidence, evidence),
     )
+
+
+def gather_facts(report: Report, run_evidence: RunEvidence, evidence: Evidence) -> RunFacts:
+    """Return what the file and the services show now. Raises: OSError."""
+    state = _gather_state(report, run_evidence, evidence)
     file = summarize_file(report)
     if file.has_own_format:
         file = file._replace(is_binary=is_binary_file(run_evidence.file))
