@@ -63,7 +63,8 @@ def run_with_votesync(project, *up_words):
     assert project.cli(*tail, "--no-follow").stdout.count("I write message") == 10
     blocks = [block for row in project.rows(*tail, "--no-follow", "--event", "round") for block in row["blocks"]]
     assert [block["section_us"] is not None for block in blocks] == [True] * 10
-    assert "not checked: majority, agreement (10 blocks" in " ".join(project.cli(*verify).stdout.split())
+    result = project.rows(*verify)[-1]
+    assert (result["verdict"], result["blocks"], result["not_checked"]) == ("PASS", 10, ["majority", "agreement"])
     assert "removed 10 services" in project.cli(*down).stdout
     return started
 

@@ -8,7 +8,7 @@ import pytest
 from tests.e2e.docker.docker_cluster import containers, docker
 from tests.support import network_checks
 from tests.support.cli import ROOT, votesync
-from tests.support.rules import BUILT_IN_RULES, passes_all_but
+from tests.support.rules import BUILT_IN_RULES
 from tests.support.waiting import until
 
 EXAMPLE = ROOT / "examples" / "nodes" / "central_lock.py"
@@ -26,7 +26,7 @@ def test_programs_and_images_run_as_nodes(make_image, make_cluster, base_image, 
         cluster.compose("config", "-q")
         cluster.cli("wait")
         cluster.cli("fault", "partition", "0/1")
-        assert passes_all_but(*BUILT_IN_RULES) in cluster.cli("verify").stdout
+        assert cluster.rows("verify")[-1]["not_checked"] == BUILT_IN_RULES
         cluster.cli("down")
 
 

@@ -22,7 +22,7 @@ from tests.support.assignment import (
 )
 from tests.support.docker_assignment import UP, remove_images
 from tests.support.files import give_to
-from tests.support.rules import BUILT_IN_RULES, name_unchecked, passes_all_but
+from tests.support.rules import BUILT_IN_RULES
 from tests.support.waiting import LIMIT, until
 
 
@@ -64,9 +64,7 @@ def test_a_copy_runs_and_its_output_belongs_to_its_owner(make_cluster, tmp_path,
         running.wait(LIMIT)
     assert shown.read_text().count("sent all") == nodes, shown.read_text()
     assert subprocess.check_output(cat, text=True, **options).count("Mensagem") == 2 * nodes
-    assert f"{passes_all_but(*BUILT_IN_RULES)}; {name_unchecked(BUILT_IN_RULES)}" in " ".join(
-        cluster.cli("verify").stdout.split()
-    )
+    assert cluster.rows("verify")[-1]["not_checked"] == BUILT_IN_RULES
 
     subprocess.run([*compose, *down[1:]], capture_output=True, check=True, **options)
     assert "Mutual exclusion was not checked: the nodes are gone" in " ".join(cluster.cli("verify").stdout.split())

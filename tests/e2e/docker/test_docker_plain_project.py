@@ -171,7 +171,9 @@ def test_the_mistake_is_named(project, name):
 
 
 @LONG
-@pytest.mark.parametrize(("name", "counts"), [("python", "8 messages, 4 from each of 2 clients"), ("shell", "16 messages, 8 from each of 2 clients")])
+@pytest.mark.parametrize(
+    ("name", "counts"), [("python", "8 messages, 4 from each of 2 clients"), ("shell", "16 messages, 8 from each of 2 clients")]
+)
 def test_without_a_mistake_there_is_no_warning(project, name, counts):
     run(project, "up", *UP)
     run(project, "wait")
