@@ -62,6 +62,8 @@ def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosRe
             checked = _check_file(run, ending, is_stopped_next=is_stopped_next)
         logs = evaluation.vote_events(checked.run_evidence.logs.lines_by_node(), run.started_at, run.clock_zero)
         counts = evaluation.count_activity(traffic, run.outcomes, [event for event, _ in logs])
+        if run.controls_clients:  # it has started them again, so their histories count the messages
+            settings = settings._replace(messages=None)
         facts = gather_facts(*checked)._replace(expected_messages=settings.messages)
         seen = _gather_chaos_facts(run, checked, facts.file, counts, ending, obstacle)._replace(failures=failures)
         # Once the clients were stopped, the state of the services shows nothing about the program.
