@@ -20,7 +20,16 @@ from votesync_cli import Cluster
 # The intended differences: how the step in the changelog begins, and patterns for what the tests below find.
 DIFFERENCES = {
     "If you use `Client` of `node_runtime`": ["node_runtime.client.client:Client.*"],
-    "If you construct a `Report`": ["votesync_cli.verify.verdict:Report: *"],
+    "If you construct a `Report`": ["votesync_cli.verify.verdict:Report: *", "*.verdict:Counterexample: *"],
+    "If your program uses `Report.outcome`": [
+        *(f"votesync_cli.verify.verdict:Report.{name}*" for name in ("outcome", "sentence_so_far", "summary")),
+        "votesync_cli.verify.conclusion:Outcome*",
+    ],
+    "If a script reads the result of": [
+        f"votesync *: *.{field}"
+        for name in ("outcome", "outcome_sentence", "outcome_so_far", "sentence_so_far", "word", "heading", "evidence", "facts")
+        for field in (name, f"{name}[.[]*")
+    ],
 }
 VARYING = {".counters", ".votes.states", ".order.clients"}  # their keys are what has happened so far, or names of sessions
 VARYING |= {f"{row}.{field}" for row in ("", ".verdict[]") for field in ("messages_by_client", "facts.file.by_client")}
