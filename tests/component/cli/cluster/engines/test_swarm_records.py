@@ -733,7 +733,7 @@ def test_report_calls_the_copy_of_an_unreachable_swarm_stale(tmp_path):
     votesync(tmp_path, "generate", "--nodes", "1", "--engine", "swarm", "-p", "lab")
     make_files(tmp_path, ".votesync/engine-lab=swarm", f"shared_data/node_0/output.txt={OUTPUT.decode()}")
     done = votesync(tmp_path, "report", "-p", "lab", "--html", "page.html", DOCKER_HOST=f"unix://{tmp_path}/off")
-    assert "This copy may be stale" in done.stdout
+    assert "INCONCLUSIVE: this copy may be stale" in done.stdout
     assert "may be stale" in (tmp_path / "page.html").read_text()
 
 
@@ -746,7 +746,7 @@ def test_report_calls_the_copy_stale_also_when_it_reads_the_run_that_down_has_re
     remove_cluster(MemorySwarm(has_journals=True, services=[node_state(0)]), project)
     done = votesync(tmp_path, "report", "-p", "lab", DOCKER_HOST=f"unix://{tmp_path}/off")
     assert "Reading its recorded run" in done.stderr
-    assert "This copy may be stale" in done.stdout
+    assert "INCONCLUSIVE: this copy may be stale" in done.stdout
 
 
 # --- the identity ---
