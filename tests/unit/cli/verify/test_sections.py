@@ -92,7 +92,7 @@ def test_overlaps_before_the_first_message_do_not_fail(tmp_path):
     ],
 )
 def test_without_a_unix_time_the_content_of_the_file_says_which_overlaps_count(tmp_path, sections, violations):
-    row, text = verify(tmp_path, map(print_sections, sections), code=1 if violations else 3, first_time=368186)
+    row, text = verify(tmp_path, map(print_sections, sections), code=1 if violations else 0, first_time=368186)
     assert (row["status"], row.get("violations", 0)) == ("FAIL" if violations else "NOT CHECKED", violations)
     assert ("cannot be told whether that concerns this file: neither a client's history" in text) == (not violations)
 
@@ -102,7 +102,7 @@ def test_a_history_that_has_outlived_a_file_does_not_bring_back_its_overlaps(tmp
     invoke = {"event": "invoke", "session": "0", "seq": 1, "time": 368186, "text": "1", "node": 0, "mono": 10**6}
     sections = [(0, 2), (4, 5), (8, 9)], [(1, 3), (6, 7), (10, 11)]
     history = [begin, invoke, invoke | {"mono": 6 * 10**6}]
-    row, _ = verify(tmp_path, map(print_sections, sections), code=3, first_time=368186, history=history)
+    row, _ = verify(tmp_path, map(print_sections, sections), first_time=368186, history=history)
     assert row["status"] == "NOT CHECKED"
 
 
