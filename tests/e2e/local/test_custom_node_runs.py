@@ -121,7 +121,8 @@ def test_an_error_from_before_a_restart_is_not_named(student):
     student.cli("kill", "1")
     running = student.cli("verify", code=3).stdout
     student.cli("down")
-    assert re.findall(r"KeyError: (\w+)", running + student.cli("verify", code=3).stdout) == ["new", "new"]
+    for printed in running, student.cli("verify", code=3).stdout:
+        assert set(re.findall(r"KeyError: (\w+)", printed)) == {"new"}
 
 
 def test_wait_names_a_node_that_has_crashed(student):
