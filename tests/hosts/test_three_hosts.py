@@ -67,7 +67,9 @@ def test_a_project_of_this_machine_takes_its_messages_to_the_swarm(lab):
     assert "No node of the swarm was reached" in lab.run("file").stderr
     stale = lab.run("verify", code=3)
     assert "No node of the swarm was reached" in stale.stderr
-    assert "may be stale" in stale.stdout.splitlines()[-1]
+    assert "INCONCLUSIVE: this copy may be stale" in stale.stdout
+    assert stale.stdout.splitlines()[-1] == "  votesync verify --run latest"
+    assert "\nPASS: " in lab.votesync("verify", "--run", "latest")
     verdict = json.loads(lab.votesync("verify", "--json", code=3).splitlines()[-1])
     assert (verdict["reason"], verdict["may_be_stale"]) == ("stale-copy", True)
     assert "journals are on the swarm's hosts" in lab.fail("up", "--engine", "local")

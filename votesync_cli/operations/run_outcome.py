@@ -168,7 +168,9 @@ def _choose_next_step(report: Report, facts: RunFacts, run_evidence: RunEvidence
         return step
     if project is None:
         return ""
-    if conclusion.reason is Code.CANNOT_WRITE:
+    if conclusion.reason is Code.STALE_COPY and facts.state.is_past:
+        return format_next_step("To check the run as it was recorded, run:", format_command_line("verify --run latest"))
+    if conclusion.reason in (Code.CANNOT_WRITE, Code.STALE_COPY):
         return format_next_step("To see why, run:", format_command_line("status"))
     if conclusion.reason is Code.STILL_RUNNING and facts.state.running_clients and not facts.state.is_past:
         return format_next_step(
