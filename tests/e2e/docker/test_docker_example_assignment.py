@@ -59,6 +59,8 @@ def test_a_copy_runs_and_its_output_belongs_to_its_owner(make_cluster, tmp_path,
         running = subprocess.Popen([*compose, *up[1:]], stdout=file, stderr=file, **options)
     try:
         until(lambda: running.poll() is not None or shown.read_text().count("sent all") == nodes, "the clients are done")
+        clients = [f"client_{number + 1}" for number in range(nodes)]
+        until(lambda: not any(cluster.inspect(name)["State"]["Running"] for name in clients), "the clients have exited")
     finally:
         running.send_signal(signal.SIGINT)
         running.wait(LIMIT)
