@@ -22,6 +22,7 @@ LOGGERS = {
 FORWARDERS = {
     "node_runtime/event_log:add",
     "node_runtime/core/election:_trace_unless_repeated",
+    "node_runtime/effects:_store",
     "node_runtime/effects:execute",
 }
 
