@@ -149,13 +149,20 @@ def advise_on_count(facts: RunFacts, run: str = "") -> str:
     """Return the command that passes a run which has stopped, if all that it lacks is the number of messages; otherwise ""."""
     count = count_written(facts)
     state = facts.state
-    has_stopped = state.idle_nodes or state.stalled_seconds or state.is_past or has_run_ended(facts)
+    has_stopped = (
+        state.idle_nodes
+        or state.stalled_seconds
+        or state.is_past
+        or has_run_ended(facts._replace(state=state._replace(may_write=False)))
+    )
     if facts.expected_messages or not (count and has_stopped):
         return ""
     if decide_outcome(facts._replace(expected_messages=count)).result is not Result.PASS:
         return ""
     option = f"--run {quote_word(run)} " if run else ""
-    return format_next_step("If that is all, run:", format_command_line(f"verify {option}--messages {count}"))
+    # A gap in the numbers may be a real loss, so the user has to know the count from elsewhere.
+    condition = f"If your clients have sent exactly {count:,}" if facts.file.problems else "If that is all"
+    return format_next_step(f"{condition}, run:", format_command_line(f"verify {option}--messages {count}"))
 
 
 def _choose_next_step(report: Report, facts: RunFacts, run_evidence: RunEvidence, run: str) -> str:
@@ -281,6 +288,7 @@ def _gather_state(report: Report, run_evidence: RunEvidence, evidence: Evidence)
         needs_no_clients=run_evidence.has_declared_file and not clients,
         have_nodes_finished=have_nodes_finished,
         idle_nodes=idle_nodes,
+        may_write=evidence.may_be_custom and run_evidence.is_growing and not (idle_nodes or have_nodes_finished),
         written_at=written_at,
         restart_errors=list(_describe_restart_errors(run_evidence)),
         write_obstacle=evidence.write_obstacle or _describe_waiting_messages(report, run_evidence, evidence),

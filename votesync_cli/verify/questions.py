@@ -288,6 +288,8 @@ def has_run_ended(facts: RunFacts) -> bool:
         return False
     if state.running_clients:
         return bool(state.stalled_seconds)
+    if state.may_write and not facts.file.is_lossless:  # clients that await no answer finish before their nodes
+        return False
     return bool(state.finished_clients or state.have_nodes_finished or state.idle_nodes or facts.is_only_text)
 
 

@@ -92,6 +92,7 @@ class RunState(NamedTuple):
     have_nodes_finished: bool = False  # the file is declared, and all nodes have exited with 0
     stopped_nodes: Sequence[str] = ()  # ended by a signal
     idle_nodes: Sequence[IdleNode] = ()
+    may_write: bool = False  # the user's nodes run, and the file has changed in the last seconds
     written_at: float = 0.0  # the Unix time of the last write by anybody, if there are `idle_nodes`
     restart_errors: Sequence[str] = ()  # a clause for each error of nodes that their `restart` policy has started again
     write_obstacle: str = ""  # a clause, if votesync's own nodes exist and cannot write now

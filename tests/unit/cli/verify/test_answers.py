@@ -49,6 +49,13 @@ LETTERS = {"yes": "y", "no": "n", "probably not": "p", "not tested": "-"}
 ANSWERS = {
     "a correct solution": (CORRECT, FINISHED, {}, "yy-yy", "PASS passed"),
     "the clients give up on a deadlock": (CORRECT, FINISHED, {"expected_messages": 20}, "-n-yy", "FAIL missing-messages"),
+    "the nodes may write after their clients have finished": (
+        CORRECT,
+        FINISHED._replace(may_write=True),
+        {"expected_messages": 20},
+        "-y-yy",
+        "INCONCLUSIVE still-running",
+    ),
     "a deadlock before any write": (make_report(**EMPTY, rounds=0), FINISHED, {}, "-----", "INCONCLUSIVE empty-file"),
     "the user has killed a node": (CORRECT, STALLED._replace(stopped_nodes=["node1"]), {}, "---yy", "INCONCLUSIVE stopped"),
     "the nodes were stopped after the run": (CORRECT, FINISHED._replace(stopped_nodes=["node1"]), {}, "yy-yy", "PASS passed"),
