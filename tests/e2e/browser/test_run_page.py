@@ -7,6 +7,7 @@ from playwright.sync_api import Page, expect
 
 from tests.e2e.browser.conftest import make_page
 from tests.support.run_builders import FakeCluster, sample_run
+from tests.support.waiting import until
 
 READY = "body[data-ready]"
 
@@ -159,16 +160,18 @@ def test_the_file_can_be_scrolled_to_its_first_line_and_stays_there_while_it_gro
     first = page.locator('#entries [title^="Line 1:"], #entries [title^="Line 2:"]')
     expect(entries.last).to_be_in_viewport()
     page.hover("#entries")
-    page.mouse.wheel(0, -200)
-    expect(entries).to_have_count(100)
-    page.mouse.wheel(0, -10_000)
+
+    def scroll_until(pixels, condition):
+        """The browser may drop a turn of the wheel that comes before it has painted the list."""
+        until(lambda: page.mouse.wheel(0, pixels) or condition(), "the list to scroll")
+
+    scroll_until(-1000, lambda: entries.count() == 100 and page.evaluate("document.getElementById('entries').scrollTop") == 0)
     expect(first).to_be_in_viewport()
     page.evaluate(show_round, 110)
     expect(entries).to_have_count(110)
     expect(first).to_be_in_viewport()
 
-    page.mouse.wheel(0, 10_000)
-    expect(first).to_have_count(0)
+    scroll_until(1000, lambda: first.count() == 0)
     page.evaluate(show_round, 119)
     expect(entries.last).to_be_in_viewport()
 
