@@ -11,17 +11,21 @@ import typer
 from node_runtime.file_system import read_small_file
 from votesync_cli.advice import format_command_line
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.decoding import convert_to_utf8
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.evidence import EvidenceOverrides
 from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source
+from votesync_cli.evidence.runs.store import VERDICT
+from votesync_cli.evidence.runs.upgrade import upgrade_record
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.evidence.votelog.rounds import MAX_LOST_ROUNDS
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
+from votesync_cli.verify.conclusion import read_conclusion
 from votesync_cli.views.explain.lookup import describe_coverage
 from votesync_cli.views.timeline.building import (
     build_timeline,
@@ -179,14 +183,18 @@ def _describe_coverage(index: VoteLogIndex, recording: Recording) -> str:
 
 
 def _read_verdict_file(path: Path) -> list[dict[str, Any]]:
-    """Read the rows that `verify --json` printed. Raises: UsageError, OSError."""
+    """Read the rows that `verify --json` printed, and convert those of an earlier release. Raises: UsageError, OSError."""
     chunks, _ = convert_to_utf8([read_small_file(path, max_mebibytes=64)])  # PowerShell redirects output as UTF-16
     try:
-        return read_verdict(b"".join(chunks).decode().splitlines())
+        rows = read_verdict(b"".join(chunks).decode().splitlines())
+        totals = next(row for row in reversed(rows) if "verdict" in row)
+        if "reason" not in totals:
+            totals |= upgrade_record(VERDICT, {"verify": rows, "conclusion": totals}, path.parent)["conclusion"]
+        if read_conclusion(totals) is not None:
+            return rows
     except (ValueError, RecursionError):
-        raise UsageError(
-            f"{path} is not a verdict.", f"To create one: {format_command_line('verify --json > verdict.jsonl')}"
-        ) from None
+        log_suppressed_error()
+    raise UsageError(f"{path} is not a verdict.", f"To create one: {format_command_line('verify --json > verdict.jsonl')}")
 
 
 def _show_diagram(diagram: Timeline, global_options: GlobalOptions) -> Timeline | int:

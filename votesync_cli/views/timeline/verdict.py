@@ -7,32 +7,23 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping
-from pathlib import Path
 from typing import Any
 
-from votesync_cli.evidence.runs.store import VERDICT
-from votesync_cli.evidence.runs.upgrade import upgrade_record
 from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.evidence.votelog.timing import RoundSpan
 from votesync_cli.jsonlines import parse_json_object
-from votesync_cli.verify.conclusion import read_conclusion
 from votesync_cli.views.timeline.diagram import Timeline, Violation
 
 
 def read_verdict(lines: Iterable[str]) -> list[dict[str, Any]]:
-    """Parse the output of `verify --json`: its rows. The result of an earlier release is converted like a stored one.
+    """Parse the output of `verify --json`: its rows.
 
     Raises: ValueError if it is something else.
     """
     rows = [json.loads(line) for line in lines if line.strip()]
     if not rows or not all(isinstance(row, dict) for row in rows) or not any("verdict" in row for row in rows):
         raise ValueError("no line has a verdict")
-    totals = next(row for row in reversed(rows) if "verdict" in row)
-    if "reason" not in totals:
-        totals |= upgrade_record(VERDICT, {"verify": rows, "conclusion": totals}, Path())["conclusion"]
-    if read_conclusion(totals) is None:
-        raise ValueError("the verdict is damaged")
     return rows
 
 
