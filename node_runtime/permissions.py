@@ -11,6 +11,7 @@ import stat
 from collections.abc import Iterable
 
 from node_runtime.file_system import AnyPath, ignore_refusal
+from node_runtime.platform import is_own_file
 
 PRIVATE_FILE = 0o600
 PRIVATE_DIRECTORY = 0o700
@@ -52,6 +53,6 @@ def adopt_umask(directories: Iterable[AnyPath]) -> None:
     for directory in directories:
         with contextlib.suppress(OSError):  # whoever needs the directory creates it, or reports the error
             status = os.stat(directory)
-            if hasattr(os, "geteuid") and status.st_uid == os.geteuid():
+            if is_own_file(status):
                 umask |= ~status.st_mode & _GROUP_AND_OTHERS
     os.umask(umask)

@@ -47,6 +47,11 @@ _FLOCK = struct.Struct("hhqqi0q")  # `struct flock` of Linux: type, whence, star
 # --- files ---
 
 
+def is_own_file(status: os.stat_result) -> bool:
+    """Return whether the user of this process owns a file. Windows does not tell, so there the answer is False."""
+    return IS_POSIX and status.st_uid == os.geteuid()
+
+
 def open_lock_file(path: str | os.PathLike[str]) -> int:
     """Open or create a file for `try_lock`, and return its descriptor.
 

@@ -21,6 +21,7 @@ CORNERS = [
     "node_runtime/[bdlns]*.py",
     "node_runtime/disk/storage.py",
     "node_runtime/net/*",
+    "votesync/stop_signals.py",  # checks the platform itself
     "votesync_cli/operations/sending/stop_signals.py",  # checks the platform itself
     "votesync_cli/cluster/engines/local/*",
     "votesync_cli/chaos/lease_holder.py",  # runs only on Linux, or in a container
