@@ -149,12 +149,11 @@ def advise_on_count(facts: RunFacts, run: str = "") -> str:
     """Return the command that passes a run which has stopped, if all that it lacks is the number of messages; otherwise ""."""
     count = count_written(facts)
     state = facts.state
-    has_stopped = (
-        state.idle_nodes
-        or state.stalled_seconds
-        or state.is_past
-        or has_run_ended(facts._replace(state=state._replace(may_write=False)))
-    )
+    if facts.chaos:
+        goes_on = not has_run_ended(facts)
+    else:
+        goes_on = state.running_clients or (state.may_write and not state.finished_clients)
+    has_stopped = state.idle_nodes or state.stalled_seconds or state.is_past or not goes_on
     if facts.expected_messages or not (count and has_stopped):
         return ""
     if decide_outcome(facts._replace(expected_messages=count)).result is not Result.PASS:
