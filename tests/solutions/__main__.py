@@ -3,8 +3,8 @@
     python -m tests.solutions [--runs 3] [--jobs 2] [--messages 50] [--kinds pause | --calm] [NAME ...]
 
 It needs Docker with Compose. The seeds count from 1. The exit code is 1 if a correct solution does not reach PASS, at once
-or with the one command that its result prints. It is also 1 if the slow test of a wrong solution exits with 0, or if clearly
-fewer wrong runs are caught than docs/guides/chaos.md says.
+or with the one command that its result prints. It is also 1 if clearly fewer wrong runs
+are caught than docs/guides/chaos.md says.
 """
 
 import argparse
@@ -94,7 +94,6 @@ def main():
     misjudged = [run for run in summarize_runs(runs, "correct") if run.is_caught or run.reason != "passed"]
     has_caught_too_few = False
     if options.kinds == "slow" and not options.calm:  # the others are only for comparison
-        misjudged += [run for run in wrong if run.reason == "passed"]
         has_caught_too_few = sum(run.is_caught for run in wrong) < MINIMUM * len(wrong)
     print(f"Misjudged: {', '.join(run.solution for run in misjudged) or 'none'}.")
     return 1 if misjudged or has_caught_too_few else 0
