@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from math import inf
 from typing import NamedTuple
@@ -262,12 +262,17 @@ def _is_crash(service: ServiceState, node_kind: NodeKind) -> bool:
     return has_crashed(service)
 
 
+def _list_finished_clients(services: Sequence[ServiceState]) -> list[str]:
+    """Return the clients that have finished, but no job that ended before any node began, such as one that prepares a file."""
+    began_at = min((each.started_at or 0 for each in services if each.role == "node"), default=0)
+    clients = (each for each in services if each.role == "client")
+    return [each.service for each in clients if has_finished(each) and (each.ended_at or inf) > began_at]
+
+
 def _gather_state(report: Report, run_evidence: RunEvidence, evidence: Evidence) -> RunState:
     """Return how the services stand. Raises: OSError."""
     services = sorted(run_evidence.services, key=lambda each: (each.role != "node", each.id, each.service))
     clients = [each for each in services if each.role == "client"]
-    # A client that ended before any node began has sent nothing. It may be a job that prepares the directory.
-    began_at = min((each.started_at or 0 for each in services if each.role == "node"), default=0)
     problems = dict.fromkeys(note.problem for note in report.findings if note.is_about_run)
     crashed = [each.service for each in services if _is_crash(each, run_evidence.node_kind)]
     if not crashed and any(map(has_crashed, services)):  # the notes call each exit with an error a problem
@@ -275,7 +280,7 @@ def _gather_state(report: Report, run_evidence: RunEvidence, evidence: Evidence)
     have_nodes_finished = have_all_nodes_finished(services)
     idle_nodes, written_at = find_idle_nodes(run_evidence)
     return RunState(
-        finished_clients=[each.service for each in clients if has_finished(each) and (each.ended_at or inf) > began_at],
+        finished_clients=_list_finished_clients(services),
         running_clients=[each.service for each in clients if not (has_ended(each) or have_nodes_finished)],
         stopped_clients=_list_stopped(services, "client"),
         stopped_nodes=_list_stopped(services, "node"),
