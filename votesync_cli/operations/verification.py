@@ -78,10 +78,15 @@ def check_run(run_evidence: RunEvidence, options: CheckOptions = DEFAULT_OPTIONS
         # The nodes may have repaired the file meanwhile, so that the check has seen parts of both versions.
         run_evidence = newer
         report, evidence = _check_and_explain(run_evidence, options)
-    if run_evidence.engine and run_evidence.project and not run_evidence.has_recorded_services:
-        obstacle = find_write_obstacle(run_evidence.engine, run_evidence.project, run_evidence.services)
-        evidence = replace(evidence, write_obstacle=obstacle)
-    return CheckedRun(report, run_evidence, evidence)
+    return CheckedRun(report, run_evidence, _add_write_obstacle(evidence, run_evidence))
+
+
+def _add_write_obstacle(evidence: Evidence, run_evidence: RunEvidence) -> Evidence:
+    """Return the evidence with the reason why the nodes that exist now cannot write, if there is one."""
+    if not (run_evidence.engine and run_evidence.project) or run_evidence.has_recorded_services:
+        return evidence
+    obstacle = find_write_obstacle(run_evidence.engine, run_evidence.project, run_evidence.services)
+    return replace(evidence, write_obstacle=obstacle)
 
 
 def verify_run(
@@ -137,6 +142,7 @@ def _check_and_explain(run_evidence: RunEvidence, options: CheckOptions) -> tupl
             try:
                 report, evidence = check_with_own_votes(text, evidence, progress)
             except Inconclusive as error:  # the nodes may hang before they have written anything
+                evidence = _add_write_obstacle(evidence, run_evidence)
                 raise explain_missing_file(error, text, evidence, options.request) from error
         report = replace(report, file=str(run_evidence.file), failed_start=describe_failed_start(run_evidence))
         if report.failed and (text.file.is_file() or not text.file.exists()):  # a pipe cannot be read again
