@@ -85,7 +85,7 @@ def on_compared(core: CoreState, compared: Compared) -> None:
     end = core.log.round(compared.index).end
     core.upto.synced = min(core.upto.synced, compared.after)  # what has been rewritten is not fsynced yet
     if isinstance(role, Leader) and not compared.changed:
-        core.trace("repair", start=core.log.round(compared.after).end, end=end, changed=0)
+        core.trace("repair", start=core.log.round(compared.after).end, end=end, changed=0, first=None)
     core.upto.copied = compared.index
     last_writable = _last_writable_round(core)
     if compared.index < last_writable:

@@ -150,7 +150,7 @@ def test_invariant_71_is_judged_in_a_recorded_run_which_stores_only_a_copy_that_
     verdict = check(case.file, read_for_checker(case), case.size).verdicts[-1]
     assert (verdict.rule, verdict.detail) == ("copies", "4 copies, behind: node 1, node 2, node 3")
     what = verdict.counterexample.what if verdict.counterexample is not None else ""
-    assert what == ("the copy of node 2 differs from the others at byte 10" if differs else "")
+    assert what == ("the copy of node 2 differs from the others at line 1" if differs else "")
 
 
 def test_a_run_that_ends_with_a_change_to_copies_has_the_shared_file(tmp_path):
