@@ -16,8 +16,9 @@ from node_runtime.state_paths import StatePaths
 from votesync_cli.advice import format_command, get_project_flags
 from votesync_cli.cluster.project.declared_file import advise_on_shell_value
 from votesync_cli.cluster.project.file_advice import format_declaration
+from votesync_cli.cluster.project.file_set import has_same_content
 from votesync_cli.cluster.project.node_source import find_source_edits
-from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.reading.checking import add_earlier_failures, check_with_own_votes, read_for_checker
 from votesync_cli.evidence.reading.earlier_starts import describe_failed_start, describe_lost_beginning
@@ -108,10 +109,14 @@ def conclude_run(checked: CheckedRun, options: CheckOptions) -> Report:
     report, run_evidence, evidence = checked
     request = options.request
     verdict = merge_rules(run_evidence, report)
-    recalled = verdict if run_evidence.run or run_evidence.directory else run_evidence.read_verdict_of_services()
+    recalled = verdict if run_evidence.run or run_evidence.directory else _recall_last_run(run_evidence)
     about_run = request._replace(is_about_run=True)
     whole = add_earlier_failures(report, verdict)
     shown = add_result(whole if request.is_about_run else report, run_evidence, evidence, request, recalled)
+    if request.expected_messages and shown.conclusion.result is Result.PASS and (last := _find_last_run(run_evidence)):
+        run_evidence = replace(run_evidence, run=last)  # its other displays have no other way to learn that number
+        verdict = merge_rules(run_evidence, report)
+        whole = add_earlier_failures(report, verdict)
     if shown.failed_start or run_evidence.run is None:  # a start that has failed is no part of the run
         return shown
     stored = shown
@@ -126,6 +131,23 @@ def conclude_run(checked: CheckedRun, options: CheckOptions) -> Report:
             shown, Note(f"The result of the run is still FAIL, because an earlier check knew more: see {command}.")
         )
     return shown
+
+
+def _find_last_run(run_evidence: RunEvidence) -> store.Run | None:
+    """Return the last run of a project that is down, if the file is still as that run has left it."""
+    if run_evidence.run or run_evidence.directory or not run_evidence.has_recorded_services:
+        return None
+    run = run_evidence.file_history.checked_runs[-1]
+    recorded = run.path / OUTPUT_FILE
+    return run if recorded.is_file() and has_same_content(run_evidence.file, recorded) else None
+
+
+def _recall_last_run(run_evidence: RunEvidence) -> RunVerdict:
+    """Return the verdict of the last run of a project that is down. Its number of messages holds only for the same file."""
+    verdict = run_evidence.read_verdict_of_services()
+    if verdict.expected_messages and not _find_last_run(run_evidence):
+        return replace(verdict, expected_messages=None)
+    return verdict
 
 
 def _check_and_explain(run_evidence: RunEvidence, options: CheckOptions) -> tuple[Report, Evidence]:

@@ -265,6 +265,9 @@ def test_nodes_that_stop_writing_and_stay_up_pass_only_with_the_number_that_the_
     assert result["next_step"] == "If that is all, run:\n  votesync verify --messages 10"
     votesync(directory, "verify", code=3)
     assert "PASS: " in votesync(directory, "verify", "--messages", "10").stdout
+    assert "PASS: " in votesync(directory, "verify").stdout
+    assert "PASS: " in votesync(directory, "report").stdout
+    assert json.loads(votesync(directory, "runs", "--json").stdout)["verdict"] == "PASS"
     assert "12 were expected" in votesync(directory, "verify", "--messages", "12", code=1).stdout
 
 
