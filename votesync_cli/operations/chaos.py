@@ -39,7 +39,7 @@ from votesync_cli.progress import (
 )
 from votesync_cli.verify.conclusion import Result
 from votesync_cli.verify.outcome import select_observations
-from votesync_cli.verify.run_facts import ChaosFacts, Ending, FileFacts, RunFacts, RunState
+from votesync_cli.verify.run_facts import STILL_WRITING, ChaosFacts, Ending, FileFacts, RunFacts, RunState
 from votesync_cli.verify.verdict import Report, show_answers
 
 
@@ -203,7 +203,7 @@ def _save_verdict(run: ChaosRun, checked: CheckedRun, seen: ChaosFacts, result: 
     if run.has_saved_schedule:
         observations = select_observations(result.conclusion, seen)
         verdict = verdict.with_chaos(result.to_json(), observations, sum(seen.writes_by_node.values()), store.now())
-    if result.conclusion.result is Result.PASS:
+    if settings.messages and seen.ending not in STILL_WRITING:  # otherwise the test has ended before that number
         verdict = replace(verdict, expected_messages=settings.messages)
     if result.conclusion.result is Result.FAIL or not has_earlier_failure:
         verdict = verdict.with_conclusion(result.conclusion, "chaos", store.now())

@@ -113,7 +113,7 @@ def conclude_run(checked: CheckedRun, options: CheckOptions) -> Report:
     about_run = request._replace(is_about_run=True)
     whole = add_earlier_failures(report, verdict)
     shown = add_result(whole if request.is_about_run else report, run_evidence, evidence, request, recalled)
-    if request.expected_messages and shown.conclusion.result is Result.PASS and (last := _find_last_run(run_evidence)):
+    if request.expected_messages and (last := _find_last_run(run_evidence)):
         run_evidence = replace(run_evidence, run=last)  # its other displays have no other way to learn that number
         verdict = merge_rules(run_evidence, report)
         whole = add_earlier_failures(report, verdict)
@@ -122,7 +122,7 @@ def conclude_run(checked: CheckedRun, options: CheckOptions) -> Report:
     stored = shown
     if request.is_strict or whole.failed != report.failed or verdict.observations:
         stored = add_result(whole, run_evidence, evidence, about_run._replace(is_strict=False), verdict)
-    if request.expected_messages and stored.conclusion.result is Result.PASS:
+    if request.expected_messages:
         verdict = replace(verdict, expected_messages=request.expected_messages)
     save_verdict(run_evidence, verdict.with_conclusion(stored.conclusion, "verify", store.now()), options)
     if stored.conclusion.result is Result.FAIL and shown.conclusion.result is not Result.FAIL:

@@ -47,7 +47,7 @@ class RunVerdict:
     observations: Sequence[Finding] = ()  # the findings of `chaos` that no later check can find again
     observed_at: float = 0.0  # the Unix time at which that test ended
     turns: int = 0  # of the nodes at the file, as the slow test has counted them
-    expected_messages: int | None = None  # the number of `--messages`, if these bytes have that many
+    expected_messages: int | None = None  # the last number of `--messages` that was given for these bytes
 
     @property
     def result(self) -> Result | None:
