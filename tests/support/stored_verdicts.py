@@ -13,8 +13,8 @@ def store_failure(directory, rule, what, **totals):
     write_verdict(directory, RunVerdict().with_rules(rows).with_conclusion(conclusion, "grade", store.now()))
 
 
-def store_observations(directory, *findings, **fields):
+def store_observations(directory, *findings, turns=0, **fields):
     """Store the findings of a test that has just ended. The `fields` are added to its last row."""
     conclusion = decide(findings, ())
-    verdict = read_verdict(directory).with_chaos([{**conclusion.to_json(), "seed": 1, **fields}], findings, 0, store.now())
+    verdict = read_verdict(directory).with_chaos([{**conclusion.to_json(), "seed": 1, **fields}], findings, turns, store.now())
     write_verdict(directory, verdict.with_conclusion(conclusion, "chaos", store.now()))

@@ -48,7 +48,8 @@ class Lab:
         for number, log in self.logs.items():
             (run.path / store.VOTES / f"cluster_sync_{number + 1}.log").write_bytes(log)
         shutil.copy(self.project.output, run.path)
-        return store.write_run(replace(run, kept=NOON, ended=NOON, final=True, size=len(file_of(self.rounds))))
+        store.write_run(replace(run, kept=NOON, ended=NOON, final=True, size=len(file_of(self.rounds))))
+        return store.read_run(run.path)
 
     def find_evidence(self):
         return find_project_evidence(self.project, MemoryEngine())

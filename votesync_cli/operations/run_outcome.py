@@ -35,6 +35,7 @@ from votesync_cli.result import plural
 from votesync_cli.verify.answers import FAILURES, Code, Finding, Question, Reply
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.conclusion import Result
+from votesync_cli.verify.findings import join_names
 from votesync_cli.verify.next_step import format_next_step
 from votesync_cli.verify.outcome import decide_outcome
 from votesync_cli.verify.questions import count_written, has_run_ended
@@ -230,13 +231,16 @@ def _list_stopped(services: Iterable[ServiceState], role: str) -> list[str]:
 
 
 def _describe_restart_errors(run_evidence: RunEvidence) -> Iterator[str]:
-    """Yield a clause for each error of nodes that were started again. The engine no longer has their exit code then."""
+    """Yield a clause on the nodes that were started again. The engine no longer has their exit code then."""
     nodes = [each for each in run_evidence.services if each.role == "node" and each.restarts and not has_crashed(each)]
-    for group in group_failures(find_failures(nodes, run_evidence.read_output)):
-        error = group[0].error
-        if error and error.may_be_fatal:  # a node may print another one, and later exit with 0
-            restart = f"{'were' if group[1:] else 'was'} started again by the `restart` policy"
-            yield f"{name_services(group)} printed an error, and {restart} ({escape_for_terminal(error.message)})"
+    failures = [each for each in find_failures(nodes, run_evidence.read_output) if each.error and each.error.may_be_fatal]
+    for group in group_failures(failures):
+        restart = f"{'were' if group[1:] else 'was'} started again by the `restart` policy"
+        message = group[0].error.message if group[0].error else ""
+        yield f"{name_services(group)} printed an error, and {restart} ({escape_for_terminal(message)})"
+    silent = sorted({node.service for node in nodes} - {each.service.service for each in failures})
+    if silent and not run_evidence.node_kind.is_built_in:  # a crash in C prints nothing
+        yield f"{join_names(silent)} ended, and the `restart` policy has started {'them' if silent[1:] else 'it'} again"
 
 
 def _describe_waiting_messages(report: Report, run_evidence: RunEvidence, evidence: Evidence) -> str:

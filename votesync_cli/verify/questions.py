@@ -16,6 +16,7 @@ from votesync_cli.verify.run_facts import STILL_WRITING, ChaosFacts, FileFacts, 
 
 _HARMLESS_OPENS = "That is correct only if your nodes open the file before their turn, or lock it with flock"
 _ONE_PERMISSION = "by what the nodes printed, only one had the permission at a time"
+_INEXACT_COUNT = "If your nodes rewrite the file, only the slow test counts their turns, and it can miss some"
 _NOTHING_WRITTEN = "the nodes have written nothing to the file"
 
 Findings = Iterator[Finding]
@@ -80,7 +81,7 @@ def _describe_end(facts: RunFacts) -> Finding:
 def _describe_idle_run(facts: RunFacts) -> Finding:
     """Return the finding for nodes that run and write nothing more, which is a hang if they are known to have more to write."""
     text = f"the nodes wrote {describe_count(facts)}, and then stopped"
-    if facts.expected_messages and facts.file.has_own_format:
+    if facts.expected_messages and facts.file.has_own_format and _is_count_exact(facts):
         return on_run(Code.HANG, f"the run hangs: {text}, but {facts.expected_messages:,} were expected")
     return on_run(Code.DONE_OR_HANGS, text)
 
@@ -139,6 +140,12 @@ def count_written(facts: RunFacts) -> int:
         has_more_turns = file.is_binary or facts.turns > file.most_messages
         return facts.turns if has_more_turns or facts.turns == facts.expected_messages else file.most_messages
     return file.most_messages
+
+
+def _is_count_exact(facts: RunFacts) -> bool:
+    """Return whether too small a count proves anything. In the user's own format, that needs lines which were appended."""
+    file = facts.file
+    return not file.has_own_format or (0 < facts.turns <= file.most_messages and not file.is_binary)
 
 
 def describe_count(facts: RunFacts) -> str:
@@ -248,7 +255,7 @@ def _check_stop(facts: RunFacts, chaos: ChaosFacts) -> Finding:
         text = f"after the last {chaos.noun}, the file grew without a message of client {join_names(chaos.lagging_clients)}"
     if file.has_open_round:
         return on_run(Code.HANG, f"the run hangs within a round: {text}")
-    if facts.expected_messages:
+    if facts.expected_messages and _is_count_exact(facts):
         return on_run(Code.HANG if chaos.ending == "stalled" else Code.POSSIBLE_HANG, f"the run hangs: {text}")
     return on_run(Code.DONE_OR_HANGS, text)
 
@@ -302,8 +309,10 @@ def check_expected_count(facts: RunFacts, *, has_ended: bool) -> Findings:
     text = f"the nodes wrote {describe_count(facts)}, and {expected:,} were expected"
     if count > expected:
         yield on_messages(Code.EXTRA_MESSAGES, text)
-    elif has_ended:
+    elif has_ended and _is_count_exact(facts):
         yield on_messages(Code.MISSING_MESSAGES, text)
+    elif has_ended:
+        yield on_messages(Code.POSSIBLE_LOSS, f"{text}. {_INEXACT_COUNT}")
     elif not facts.chaos:  # which ends a run that still writes
         yield on_run(Code.STILL_RUNNING, text)
 

@@ -282,11 +282,11 @@ def test_another_format_at_the_usual_path_fails_with_the_line_that_declares_it(t
     assert line not in lab.run("verify", code=3 if is_advised else 1)
 
 
-def test_too_few_lines_keep_their_own_answer(lab):
+def test_too_few_lines_are_only_a_doubt_if_the_nodes_may_rewrite_them(lab):
     lab.project.output.write_bytes(b"line\n" * 12)
     lab.change_all(state="exited", exit_code=0, may_finish=True)
-    said = lab.run("verify", "--messages", "20", code=1)
-    assert "Every message, once? no the nodes wrote 12 lines, and 20 were expected" in said
+    said = lab.run("verify", "--messages", "20", code=3)
+    assert "Every message, once? probably not the nodes wrote 12 lines, and 20 were expected" in said
 
 
 def test_the_report_shows_the_lines_as_text_and_counts_no_messages(lab):
@@ -354,7 +354,7 @@ def test_the_slow_test_passes_nodes_that_need_not_exit(lab, ending, writes, expe
     lab.project.output.write_bytes(b"line\n" * 12)
     chaos = ChaosFacts(ending, "delay", writes, minimum=10, required_delays=5, tested_writes=writes, delays_writes=True)
     facts = gather_facts(*check_run(find_project_evidence(lab.project, lab)))
-    conclusion = decide_outcome(facts._replace(chaos=chaos, expected_messages=expected))
+    conclusion = decide_outcome(facts._replace(chaos=chaos, expected_messages=expected, turns=writes))
     assert (conclusion.result.exit_code, conclusion.reason) == (code, reason)
 
 

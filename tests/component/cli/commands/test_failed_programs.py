@@ -216,23 +216,23 @@ def test_a_restart_policy_neither_hides_an_error_nor_repeats_it(lab, name):
 
 
 @pytest.mark.parametrize(
-    ("lines", "answer"),
+    ("lines", "words"),
     [
-        pytest.param([TRACEBACK[0], f"{TRACEBACK[1]}, in <module>", TRACEBACK[2]], "probably not", id="an uncaught error"),
-        pytest.param(["Error: peer not ready, retrying", "done"], "yes", id="a handled error"),
-        pytest.param(["done"], "yes", id="none"),
+        pytest.param([TRACEBACK[0], f"{TRACEBACK[1]}, in <module>", TRACEBACK[2]], "NameError", id="an uncaught error"),
+        pytest.param(["Error: peer not ready, retrying", "done"], "node1 ended", id="a handled error"),
+        pytest.param([], "node1 ended", id="a crash that prints nothing"),
     ],
 )
-def test_a_node_that_was_started_again_after_an_error_is_named_in_the_first_answer(lab, lines, answer):
+def test_a_node_that_was_started_again_is_a_doubt_in_the_first_answer(lab, lines, words):
     lab.write(ROUNDS)
     end(lab, "client0", 100, code=0)
     end(lab, "client1", 100, code=0)
     lab.printed["node1"] = lines
     lab.change("node1", restarts=1)
-    printed = votesync(lab.project.directory, "verify", "--json", code=0 if answer == "yes" else 3, quotes_errors=True).stdout
+    printed = votesync(lab.project.directory, "verify", "--json", code=3, quotes_errors=True).stdout
     running = json.loads(printed.splitlines()[-1])["answers"][0]
-    assert running["answer"] == answer
-    assert ("NameError" in running["evidence"]) == (answer != "yes")
+    assert running["answer"] == "probably not"
+    assert words in running["evidence"]
 
 
 def test_a_stop_does_not_read_like_a_failure(lab):

@@ -167,7 +167,9 @@ def test_the_run_keeps_its_conclusion_for_every_display(lab):
 
 def pass_slow_test(lab):
     """Store what a test keeps that has seen one writer at a time, and has left the nodes running."""
-    store_observations(store.current_run(lab.project).path, Finding.of(Question.WRITERS, Code.PASSED, "no second node wrote"))
+    store_observations(
+        store.current_run(lab.project).path, Finding.of(Question.WRITERS, Code.PASSED, "no second node wrote"), turns=5
+    )
 
 
 @pytest.mark.parametrize("has_one_finished", [False, True], ids=["both nodes run", "one has finished"])

@@ -80,9 +80,9 @@ def test_a_recorded_run_has_the_nodes_that_had_ended_before_it_did(nodes):
 
 def test_a_message_in_flight_is_not_named_and_neither_is_one_that_was_written_too_late(nodes):
     nodes.write(ROUNDS[:2], answered=2, age=-1000)  # however long the test takes
-    assert "no answer" not in nodes.run("verify", code=3)
+    assert "no answer" not in nodes.run("verify", code=0)
     nodes.write(ROUNDS, answered=2, is_done=True)
-    assert "no answer" not in nodes.run("verify", code=3)
+    assert "no answer" not in nodes.run("verify", code=0)
 
 
 def test_the_built_in_nodes_without_a_majority(tmp_path, monkeypatch):
