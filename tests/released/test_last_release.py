@@ -17,6 +17,12 @@ from tests.released.replay import HERE, parse
 from tests.released.versions import COMMITS, LAST_RELEASE, ROOT
 from votesync_cli import Cluster
 
+
+def match_fields(names):
+    """Return patterns for JSON fields with these names, and for what they contain."""
+    return [f"votesync *: *.{name}{rest}" for name in names.split() for rest in ("", "[.[]*")]
+
+
 # The intended differences: how the step in the changelog begins, and patterns for what the tests below find.
 DIFFERENCES = {
     "If you use `Client` of `node_runtime`": ["node_runtime.client.client:Client.*"],
@@ -26,10 +32,13 @@ DIFFERENCES = {
         "votesync_cli.verify.conclusion:Outcome*",
     ],
     "If a script reads the result of": [
-        f"votesync *: *.{field}"
-        for name in ("outcome", "outcome_sentence", "outcome_so_far", "sentence_so_far", "word", "heading", "evidence", "facts")
-        for field in (name, f"{name}[.[]*")
+        *match_fields("outcome outcome_sentence outcome_so_far sentence_so_far word heading evidence facts signs own_format"),
+        *match_fields("summary explanation stalled finished wrong doubts"),
+        "votesync runs: .verdicts.verify[[]].*",  # a run stores its result once, in `conclusion`
     ],
+    "If a script reads a JSON key that the manual does not show": match_fields(
+        "classes took evenness order_by moments rate_of reigns mood many most least below each even mend"
+    ),
 }
 VARYING = {".counters", ".votes.states", ".order.clients"}  # their keys are what has happened so far, or names of sessions
 VARYING |= {f"{row}.{field}" for row in ("", ".verdict[]") for field in ("messages_by_client", "facts.file.by_client")}
@@ -178,4 +187,4 @@ def test_the_same_commands_give_the_same_exit_codes_and_documented_fields(play, 
     assert comparable
     lost = {(case[1], path) for case in comparable for path in find_lost_fields(then[case], today[case])}
     shown = [f"votesync {command}: {path}" for command, path in lost if documented.issuperset(re.findall(r"\w\w+", path))]
-    assert list_unintended(shown) == []
+    assert not (unintended := list_unintended(shown)), "\n".join(unintended)
