@@ -153,7 +153,7 @@ def advise_on_count(facts: RunFacts, run: str = "") -> str:
     if facts.chaos:
         goes_on = not has_run_ended(facts)
     else:
-        goes_on = state.running_clients or (state.may_write and not state.finished_clients)
+        goes_on = bool(state.running_clients) or (state.may_write and not state.finished_clients)
     has_stopped = state.idle_nodes or state.stalled_seconds or state.is_past or not goes_on
     if facts.expected_messages or not (count and has_stopped):
         return ""
