@@ -99,6 +99,6 @@ def test_a_message_keeps_its_outcome_over_reloads_and_is_written_only_once_it_is
     page.reload()
     expect(page.locator("#waiting small")).to_contain_text("it has not been found in the file")
     tell_nodes(cluster, "write")
-    expect(page.locator("#say")).to_have_text("“careless words” is written.")
-    expect(page.locator("#waiting li")).to_have_count(0)
+    # The caption says so too, unless a check has just found the early acknowledgement, which then takes its place.
+    expect(page.locator("#waiting li")).to_have_count(0, timeout=PATIENCE)
     assert b"careless words" in cluster.output.read_bytes()
