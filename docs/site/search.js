@@ -22,7 +22,7 @@ const WEIGHT = {
 };
 // The guides come first, and the pages on the past and for contributors last.
 const PAGE_WEIGHTS = [
-  [/^(CHANGELOG|CONTRIBUTING|benchmarks\/|docs\/internals\/|docs\/reference\/upgrade-notes|docs\/index)/, 0.6],
+  [/^(CHANGELOG|CONTRIBUTING|benchmarks\/|docs\/internals\/|docs\/index)/, 0.6],
   [/^docs\/guides\/troubleshooting/, 1.25],
   [/^docs\/guides\//, 1.1],
   [/^/, 1],
