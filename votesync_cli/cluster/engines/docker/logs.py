@@ -12,11 +12,13 @@ from __future__ import annotations
 import contextlib
 import heapq
 import queue
+import struct
 import threading
 import time
 from collections import Counter, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime
+from functools import partial
 from operator import attrgetter
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -41,6 +43,7 @@ _CHECK_INTERVAL = 0.5  # seconds between two checks which containers run
 RESTART_GRACE = 3.0  # seconds to wait for a container that ended to be started again, as `restart` does
 _REOPEN_DELAY = 0.2  # seconds before a stream that ended too early is reopened
 _CHUNK_BYTES = 256 * 1024
+_FRAME_HEADER = struct.Struct(">II")  # a byte for stdout or stderr and three zeros; the size
 _BY_TIME = attrgetter("ts")
 _RECENT_LINES = 20_000  # how many lines of a stream are remembered to detect duplicates
 
@@ -194,7 +197,36 @@ def raw_log(service: str, request: Callable[[], Response]) -> Iterator[bytes]:
     Raises: EnvironmentFault.
     """
     with translate_sdk_errors(f"read the log of {service}"), request() as response:
-        yield from strip_frame_headers(response.iter_content(_CHUNK_BYTES))
+        blocks = response.iter_content(_CHUNK_BYTES)
+        if response.raw.chunked and "Content-Encoding" not in response.headers:
+            # Each line is a chunk of its own, and urllib3 takes longer for a chunk than the checker takes for the line.
+            body: Any = response.raw
+            blocks = join_http_chunks(iter(partial(body._fp.fp.read1, _CHUNK_BYTES), b""))
+        yield from strip_frame_headers(blocks)
+
+
+def join_http_chunks(blocks: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the content of a chunked HTTP body, joined for each block. Raises: ChunkedEncodingError if it is cut off."""
+    data = b""
+    for block in blocks:
+        data += block
+        offset = 0
+        chunks = []
+        while start := data.find(b"\n", offset) + 1:
+            try:
+                size = int(data[offset:start].partition(b";")[0], 16)
+            except ValueError as error:
+                raise ChunkedEncodingError("A chunk of the answer has no size.") from error
+            if size <= 0:
+                yield b"".join(chunks)
+                return
+            if start + size + 2 > len(data):  # CRLF follows the chunk
+                break
+            chunks.append(data[start : start + size])
+            offset = start + size + 2
+        data = data[offset:]
+        yield b"".join(chunks)
+    raise ChunkedEncodingError("The answer ended too early.")
 
 
 def _check_status(response: Response) -> None:
@@ -206,7 +238,7 @@ def _check_status(response: Response) -> None:
 
 
 def strip_frame_headers(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """Remove the frame headers from a stream: a byte for stdout or stderr, three zeros, four bytes for the size.
+    """Remove the frame headers from a stream.
 
     A container with a terminal (`tty: true`) has no frames; its output is passed on as it is.
     """
@@ -217,10 +249,11 @@ def strip_frame_headers(chunks: Iterable[bytes]) -> Iterator[bytes]:
         offset = 0
         bodies = []
         while is_framed and len(data) - offset >= 8:
-            if data[offset + 1 : offset + 4] != b"\0\0\0":
+            stream, size = _FRAME_HEADER.unpack_from(data, offset)
+            if stream & 0xFFFFFF:
                 is_framed = False
                 break
-            end = offset + 8 + int.from_bytes(data[offset + 4 : offset + 8], "big")
+            end = offset + 8 + size
             if end > len(data):
                 break
             bodies.append(data[offset + 8 : end])

@@ -8,11 +8,18 @@ from datetime import datetime
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from requests.exceptions import ChunkedEncodingError
 
 from tests.support.docker_api import FakeDocker, frame, stamp
 from tests.support.waiting import LIMIT
 from votesync_cli.cluster.engines.docker import labels
-from votesync_cli.cluster.engines.docker.logs import LogPosition, frames_from_terminal, lines_from_frames, strip_frame_headers
+from votesync_cli.cluster.engines.docker.logs import (
+    LogPosition,
+    frames_from_terminal,
+    join_http_chunks,
+    lines_from_frames,
+    strip_frame_headers,
+)
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import EnvironmentFault
 
@@ -68,6 +75,19 @@ def test_the_raw_log_survives_any_splitting_of_its_frames(bodies, step):
     stream = b"".join(head + body for head, body in zip(heads, bodies, strict=True))
     chunks = (stream[place : place + step] for place in range(0, len(stream), step))
     assert b"".join(strip_frame_headers(chunks)) == b"".join(bodies)
+
+
+@given(st.lists(st.binary(min_size=1, max_size=40) | st.just(b"\r\n0\r\n"), max_size=8), st.integers(1, 50))
+def test_the_chunks_of_an_answer_survive_any_splitting(chunks, step):
+    body = b"".join(b"%x\r\n%s\r\n" % (len(chunk), chunk) for chunk in [*chunks, b""])
+    blocks = (body[place : place + step] for place in range(0, len(body), step))
+    assert b"".join(join_http_chunks(blocks)) == b"".join(chunks)
+
+
+@pytest.mark.parametrize("body", [b"", b"3\r\non", b"3\r\none\r\n", b"3\r\none\r\ntwo\r\n"])
+def test_an_answer_without_its_last_chunk_is_not_a_whole_log(body):
+    with pytest.raises(ChunkedEncodingError):
+        list(join_http_chunks([body]))
 
 
 def test_the_raw_log_of_a_container_with_a_terminal_has_no_frames():
@@ -191,6 +211,16 @@ def test_the_raw_log_is_read_completely_and_errors_are_reported(scene, container
     scene.fake.on("GET", f"/containers/{container.id}/logs", lambda exchange: exchange.say({"message": "no such thing"}, 500))
     with pytest.raises(EnvironmentFault, match=r"no such thing|500"):
         list(engine.raw_log(scene.project, "cluster_sync_1"))
+
+
+def test_a_raw_log_that_the_engine_cuts_off_is_an_error(scene, container):
+    def hang_up_after_a_line(exchange):
+        yield frame("one\n")
+        exchange.hang_up()
+
+    scene.fake.on("GET", f"/containers/{container.id}/logs", lambda exchange: exchange.stream(hang_up_after_a_line(exchange)))
+    with pytest.raises(EnvironmentFault, match="read the log of cluster_sync_1"):
+        list(scene.fake.engine().raw_log(scene.project, "cluster_sync_1"))
 
 
 def test_a_stream_that_ends_early_is_reopened_without_lost_or_repeated_lines(scene, container):
