@@ -98,13 +98,13 @@ RunOption = Annotated[
     typer.Option(
         "--run",
         metavar="RUN",
-        help="Read a recorded run: the word latest, a run's name or a prefix of it, a directory, or an archive.",
+        help="A recorded run: latest, a name, a directory or an archive.",
         autocompletion=completions.runs,
     ),
 ]
 VotesOption = Annotated[
     Path | None,
-    typer.Option("--votes", metavar="FILE", help="Vote logs, or a directory of *.log; default: the cluster's.", readable=False),
+    typer.Option("--votes", metavar="FILE", help="Vote logs, or their directory; default: the cluster's.", readable=False),
 ]
 MessagesOption = Annotated[
     int | None,
@@ -112,14 +112,12 @@ MessagesOption = Annotated[
         "--messages",
         metavar="N",
         min=1,
-        help="How many messages the file should have in the end, or lines or turns if its format is your own.",
+        help="How many messages, lines or turns you expect.",
     ),
 ]
 HistoryOption = Annotated[
     Path | None,
-    typer.Option(
-        "--history", metavar="DIR", help="The clients' histories; default: history/ next to output.txt.", readable=False
-    ),
+    typer.Option("--history", metavar="DIR", help="The clients' histories; default: history/ beside the file.", readable=False),
 ]
 
 

@@ -43,7 +43,6 @@ _SECTION_ORDER = (
     "Access and security",
     "Nodes of your own",
     "Tuning",
-    "Global options",
 )
 
 
@@ -79,16 +78,17 @@ class VotesyncCommand(TyperCommand):
     def format_options(self, ctx: Any, formatter: Any) -> None:
         """List the arguments, without their Python types, and the options under the titles of their `rich_help_panel`."""
         sections: dict[str, list[Any]] = {"Arguments": [(name, text) for name, text in self._arguments() if text]}
-        for param in self.get_params(ctx):
+        for param in self.params:
             if param.param_type_name == "option":
-                title = getattr(param, "rich_help_panel", None) or "Options"  # with older Typer, --help is a plain Click option
-                is_own = param in self.params
-                sections.setdefault(title if is_own else "Global options", []).append(param.get_help_record(ctx))
+                title = getattr(param, "rich_help_panel", None) or "Options"
+                sections.setdefault(title, []).append(param.get_help_record(ctx))
         for title in sorted(sections, key=_SECTION_ORDER.index):
             records = sections[title]
             if records:
                 with formatter.section(title):
                     formatter.write_dl(records)
+        formatter.write_paragraph()
+        formatter.write_text("For the global options, such as --json and --engine, see `votesync --help`.")
 
     def _arguments(self) -> list[tuple[str, str]]:
         """Return the metavar and the help text of each positional argument."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import inspect
 import sys
 from collections.abc import Callable, Iterator
 from dataclasses import replace
@@ -28,7 +27,6 @@ from votesync_cli.result import CommandResult
 from votesync_cli.verify import self_test as selftest
 from votesync_cli.verify.answers import Code, Finding, Question
 from votesync_cli.verify.conclusion import decide
-from votesync_cli.verify.promises import rules_help
 from votesync_cli.verify.verdict import Report
 
 PROGRESS_MIN_SIZE = 32 * 1024 * 1024  # bytes; checking a smaller file shows no progress
@@ -37,13 +35,11 @@ FileArgument = Annotated[
     Path | None,
     typer.Argument(
         metavar="[FILE]",
-        help="File to check, or - for standard input; default: the project's output.txt, or its most complete copy.",
+        help="File to check, or - for standard input; default: the project's file.",
         readable=False,
     ),
 ]
-SelfTestOption = Annotated[
-    bool, typer.Option("--self-test", help="Damage copies of the file and show that the checks detect it.")
-]
+SelfTestOption = Annotated[bool, typer.Option("--self-test", help="Show that the checks detect damage in copies of the file.")]
 StrictOption = Annotated[bool, typer.Option("--strict", help="Pass only if all was checked, answered and unchanged.")]
 JournalsOption = Annotated[
     Path | None,
@@ -62,16 +58,11 @@ def verify(
     strict: StrictOption = False,
     messages: MessagesOption = None,
 ) -> Report | CommandResult:
-    """Check that the shared file has every message once, whole and in order.
-
-    Run it in the project's directory, while the cluster runs or afterwards. The last lines are the result, its reason and the
-    next step. The exit code is 0 for PASS, 1 for FAIL and 3 for INCONCLUSIVE (docs/reference/exit-codes.md).
+    """Check that the shared file has every message once, whole and in order. The exit code is 0 for PASS, 1 for FAIL and 3 for
+    INCONCLUSIVE. The rules are in docs/reference/promises.md.
 
     Examples:
-      votesync verify                 the project's output.txt, with all evidence
       votesync verify --messages 24   your nodes stay up, and 24 messages are all
-      votesync verify other.txt       any file, using only its text
-      votesync verify --run latest    the last recorded run
       votesync verify --strict        for CI: missing evidence is not a pass
     """
     if run is not None and target is not None:
@@ -98,12 +89,6 @@ def verify(
             log_suppressed_error()
             report = error.report
     return _add_compose_error(report, subject)
-
-
-# \b keeps Click from wrapping these lines.
-verify.__doc__ = "\n".join(
-    [inspect.cleandoc(verify.__doc__ or ""), "", "\b", "Promises, and the rules that check them:", *rules_help()]
-)
 
 
 def _add_compose_error(report: Report, subject: EvidenceSource) -> Report:

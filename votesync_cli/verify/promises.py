@@ -100,13 +100,3 @@ RULES = {
 def promise_of(rule: str) -> str:
     """Return the promise that a rule checks, as a sentence. It may be empty for a failure that `grade` or `chaos` found."""
     return PROMISES.get(RULES[rule].promise if rule in RULES else rule, "")
-
-
-def rules_help() -> list[str]:
-    """Return the help lines that explain the rules, grouped by promise."""
-    lines = []
-    for key, sentence in PROMISES.items():
-        rules = [f"  {name:<15}{rule.checks}" for name, rule in RULES.items() if rule.promise == key]
-        if rules:
-            lines += [f"{sentence}:", *rules]
-    return lines

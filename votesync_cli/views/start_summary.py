@@ -25,6 +25,7 @@ from votesync_cli.result import CommandResult, Said, Table, plural
 
 # Suggested at the first start of a project: a command and its description.
 NEXT_STEPS = (
+    ("send hello", "write a message"),
     ("tail", "watch the votes; Ctrl-C ends only the view"),
     ("live", "watch them in the browser"),
     ("explain 1", "follow one message: vote, permission, write"),
@@ -130,15 +131,20 @@ def _format_next_steps(project: ComposeProject) -> list[str]:
     """Return `NEXT_STEPS` as aligned lines that can be pasted for this project."""
     output_name = f"*/{OUTPUT_FILE}" if project.has_copies else OUTPUT_FILE
     file = project.declared_name or f"{project.shared_dir.name}/{output_name}"
+    is_built_in = project.node_kind.is_built_in
     # Custom nodes need not report which of them is the leader, so suggest an id for them.
-    node = "leader" if project.node_kind.is_built_in else project.nodes[-1].id
+    node = "leader" if is_built_in else project.nodes[-1].id
     values = {"node": node, "file": file, "duration": _describe_duration(project)}
     steps = [(command.format(**values), description.format(**values)) for command, description in NEXT_STEPS]
-    applies = {"wait": project.clients, "explain 1": project.clients and project.node_kind.is_built_in}
+    applies = {
+        "send hello": is_built_in and not project.clients,
+        "explain 1": is_built_in and project.clients,
+        "wait": project.clients,
+    }
     steps = [step for step in steps if applies.get(step[0], True)]
     if project.declared_file and not project.clients:
         steps.insert(-2, ("wait --idle 5", "wait until the nodes have finished, or write no more"))
-    if not project.node_kind.is_built_in:
+    if not is_built_in:
         steps[0] = "tail", "watch what the nodes print; Ctrl-C ends only the view"
         steps[1] = "live", "watch the nodes in the browser"
     return format_command_list(steps, replace(get_project_flags(), engine=None))  # `up` has recorded the engine

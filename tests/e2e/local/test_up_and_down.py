@@ -43,6 +43,14 @@ def test_the_first_up_suggests_a_command_that_explains_the_permission(make_clust
     assert "permission" in cluster.cli(*words.split()).stdout
 
 
+def test_the_first_up_without_clients_suggests_a_command_that_writes_a_message(make_cluster):
+    cluster = make_cluster("silent", 3)
+    said = cluster.cli("up", "--engine", "local", "--nodes", "3", "--clients", "0").stdout
+    (words,) = re.findall(r"Next:\n  votesync (send \S+)", said)
+    cluster.cli(*words.split())
+    assert cluster.cli("file", "--messages").stdout == "hello\n"
+
+
 def test_a_second_up_only_starts_what_is_missing(cluster):
     before = cluster.processes()
     done = cluster.cli(*UP, "--json")

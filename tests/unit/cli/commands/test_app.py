@@ -76,7 +76,7 @@ def test_the_help_of_up_begins_with_the_common_options():
     sections = dict(re.findall(r"(?m)^(\w.*):\n((?:  .*\n)+)", help_text))
     assert next(iter(sections.values())).startswith("  -N, --nodes")
     assert max(len(re.findall(r"(?m)^  -", text)) for text in sections.values()) <= 8
-    assert "--json" in sections["Global options"]
+    assert "--json" in help_text.splitlines()[-1]
 
 
 @pytest.mark.parametrize(
@@ -175,3 +175,7 @@ def test_the_value_of_an_unknown_option_is_not_taken_for_a_number_of_nodes(comma
 @pytest.mark.parametrize(("command", "text"), [("up", "--messages N"), ("up", "output.txt"), ("verify", "verify --strict")])
 def test_the_first_screen_of_the_help_has_what_a_newcomer_needs(command, text):
     assert text in "".join(CliRunner().invoke(app, [command, "--help"]).output.splitlines()[:20])
+
+
+def test_the_help_of_verify_and_the_next_prompt_fit_on_a_screen_of_24_lines():
+    assert len(CliRunner().invoke(app, ["verify", "--help"], prog_name="votesync").output.splitlines()) <= 23

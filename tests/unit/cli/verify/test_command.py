@@ -16,7 +16,7 @@ from tests.support.rules import LISTED_RULES, passes_without
 from tests.support.verify_builders import closed_round, file_of, good_rounds, write_histories, write_output
 from tests.support.vote_builders import NODES, logs_of
 from votesync_cli.evidence.runs import store
-from votesync_cli.verify.promises import HISTORIES, JOURNALS, PROMISES, RULES, VOTES, promise_of
+from votesync_cli.verify.promises import HISTORIES, JOURNALS, PROMISES, RULES, VOTES
 
 ROUNDS = good_rounds(10, sessions=NODES)
 
@@ -36,12 +36,11 @@ def test_exit_code_1_for_a_violation(tmp_path):
     assert "Line 3 comes after line 1 in the same round, but has a smaller time." in out
 
 
-def test_the_help_and_the_docs_explain_every_rule_in_the_same_words(tmp_path):
-    docs, help_ = (ROOT / "docs/reference/promises.md").read_text("utf-8"), run(tmp_path, "--help").stdout
+def test_the_docs_explain_every_rule_in_the_words_of_the_output():
+    docs = (ROOT / "docs/reference/promises.md").read_text("utf-8")
     assert re.findall(r"(?m)^\d+\. \*\*(.*?)\*\*", docs) == list(PROMISES.values())
     for name, rule in RULES.items():
         assert f"| `{name}` | {list(PROMISES).index(rule.promise) + 1} | {rule.checks} |" in docs
-        assert re.search(rf"{promise_of(name)}:\n(    .*\n)*    {name} +{rule.checks}\n", help_)
 
 
 def test_exit_code_2_for_an_invalid_option(tmp_path):
