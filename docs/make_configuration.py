@@ -9,7 +9,8 @@ from __future__ import annotations
 import inspect
 import re
 import textwrap
-from collections.abc import Callable, Iterable, Mapping
+from collections import Counter
+from collections.abc import Callable, Container, Iterable, Mapping
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -69,11 +70,7 @@ COMMAND_VARIABLES = {
 NODE_VARIABLES = {
     "ID": ("required", "the node's number"),
     "PEERS": ("required", "[the nodes that the cluster began with](limits.md#members), each with its address for other nodes"),
-    "FRESH_PEERS": (
-        "",
-        "all current nodes, if you have added or removed some. The nodes use this list instead of `PEERS` only if they "
-        "[start without any data](limits.md#members), as in a new clone of the project",
-    ),
+    "FRESH_PEERS": ("", "[all current nodes](limits.md#members), for a start without any data"),
     "ADDRESSES": ("", "the members' current addresses, if they differ from those in the log"),
     "LOCAL_ENGINE_DIR": (
         "",
@@ -160,7 +157,7 @@ After `tail`, `-f` means `--follow`. To name a compose file there, write `votesy
 
 ## Variables of a node
 
-A node reads its settings from the environment variables below. Some of them have an option of `up`. To set one that has none,
+A node reads its settings from the environment variables below. To set one that has no option of `up`,
 add it to each node's `environment` in `compose.override.yml`, and run `up`. A node of your own gets only
 [the variables of its contract](node-contract.md).
 
@@ -201,7 +198,8 @@ COMMANDS_INTRODUCTION = """\
 <!-- `make configuration` generates this page from the source. -->
 
 [Commands](commands.md) says which command does what. Each one also takes
-[the global options](configuration.md#options-of-every-command), such as `--json`."""
+[the global options](configuration.md#options-of-every-command), such as `--json`. An argument that several commands have,
+such as [`NODE...`](#kill), is explained at the first of them."""
 
 
 def read_node(environment: Mapping[str, str]) -> object:
@@ -270,7 +268,10 @@ def _describe_option(option: Any) -> list[str]:
 
 
 def _format_options(options: Iterable[Any]) -> str:
-    return _format_table("option, default, values, meaning", map(_describe_option, options))
+    """Return the table of these options, without the columns that are empty."""
+    columns = zip(["option", "default", "values", "meaning"], *map(_describe_option, options), strict=True)
+    heading, *rows = zip(*(column for column in columns if any(column[1:])), strict=True)
+    return _format_table(", ".join(heading), rows)
 
 
 def _describe_tunables() -> Iterable[list[str]]:
@@ -306,42 +307,60 @@ def render_page() -> str:
     )
 
 
-def _describe_command(name: str, command: Any, sibling_tables: dict[str, str]) -> Iterable[str]:
-    """Yield the paragraphs about a command and its subcommands. They do not depend on how Click formats its help.
+def _walk(name: str, command: Any) -> Iterable[tuple[str, Any]]:
+    """Yield a command and its subcommands, each with its full name."""
+    yield name, command
+    for word, subcommand in getattr(command, "commands", {}).items():
+        yield from _walk(f"{name} {word}", subcommand)
 
-    `sibling_tables` collects the tables of options of one command's subcommands, each with the first subcommand that has it.
+
+def _list_own_options(name: str, command: Any) -> list[Any]:
+    """Return a command's options, except for those that configuration.md has."""
+    options = [param for param in command.params if param.param_type_name == "option"]
+    return [option for option in options if name != "up" and not _is_setting(option)]
+
+
+def _describe_command(name: str, command: Any, shared: Container[tuple[str, ...]], told: set[str]) -> Iterable[str]:
+    """Yield the paragraphs about a command. They do not depend on how Click formats its help.
+
+    `shared` has the rows of the table of shared options, and `told` collects what the page has said about arguments.
     """
-    subcommands = getattr(command, "commands", {})
     arguments = [param for param in command.params if param.param_type_name == "argument"]
-    options = [param for param in command.params if param not in arguments]
-    own_options = [option for option in options if name != "up" and not _is_setting(option)]
+    options = _list_own_options(name, command)
     description, *listings = command.help.split("\b\n")
-    usage = ["COMMAND"] if subcommands else [argument.metavar for argument in arguments]
     yield f"{'###' if ' ' in name else '##'} `{name}`"
-    yield f"Usage: `{' '.join(['votesync', name, '[OPTIONS]', *usage])}`"
+    if arguments:
+        yield f"`{' '.join(['votesync', name, *(argument.metavar for argument in arguments)])}`"
     yield description.strip()
-    if rows := [[f"`{argument.metavar}`", argument.help.removesuffix(".")] for argument in arguments if argument.help]:
-        yield _format_table("argument, meaning", rows)
-    if own_options:
-        table = _format_options(own_options)
-        first = sibling_tables.setdefault(table, name)
-        yield table if first == name else f"It has the options of [`{first}`](#{first.replace(' ', '-')})."
-    if own_options != options:
-        yield f"[Configuration](configuration.md#options-of-up) lists its {'other ' if own_options else ''}options."
+    for argument in arguments:
+        if argument.help and (text := f"`{argument.metavar}`: {argument.help}") not in told:
+            told.add(text)
+            yield text
+    common = [option for option in options if tuple(_describe_option(option)) in shared]
+    if others := [option for option in options if option not in common]:
+        yield _format_options(others)
+    if common:
+        yield f"[Shared options](#shared-options): {', '.join(f'`{option.opts[0]}`' for option in common)}."
+    if len(options) + len(arguments) < len(command.params):
+        yield f"[Configuration](configuration.md#options-of-up) lists its {'other ' if options else ''}options."
     for listing in listings:
         block, *paragraphs = listing.strip().split("\n\n")
         title, _, lines = block.partition("\n")
-        yield f"{title}\n\n```text\n{textwrap.dedent(lines).strip()}\n```"
+        if title != "Examples:":
+            yield title
+        yield f"```text\n{textwrap.dedent(lines).strip()}\n```"
         yield from paragraphs
-    tables: dict[str, str] = {}
-    for word, subcommand in subcommands.items():
-        yield from _describe_command(f"{name} {word}", subcommand, tables)
 
 
 def render_commands_page() -> str:
-    """Return the page of all commands as it should be."""
-    paragraphs = [text for name in sorted(COMMANDS) for text in _describe_command(name, load_command(name), {})]
-    return "\n\n".join([COMMANDS_INTRODUCTION, *paragraphs]) + "\n"
+    """Return the page of all commands as it should be. An option that three or more commands have is described once."""
+    commands = [found for name in sorted(COMMANDS) for found in _walk(name, load_command(name))]
+    rows = Counter(tuple(_describe_option(option)) for found in commands for option in _list_own_options(*found))
+    shared = [row for row, count in rows.items() if count >= 3]
+    told: set[str] = set()
+    paragraphs = [text for name, command in commands for text in _describe_command(name, command, shared, told)]
+    table = _format_table("option, default, values, meaning", shared)
+    return "\n\n".join([COMMANDS_INTRODUCTION, *paragraphs, "## Shared options", table]) + "\n"
 
 
 if __name__ == "__main__":

@@ -28,7 +28,7 @@ _EMPTY_BODY = ast.parse("...").body
 _SHOWN = ("open", "Log", "Entry", "LogHandler", "Cluster")
 _MADE_BY_OPEN = {"Log"}
 _ALIASES = {"Where": "node_runtime.client.places", "HistoryOption": "votesync.settings", "Node": "votesync_cli.lab.cluster"}
-_COLUMNS = {"Args": "argument | meaning", "Attributes": "attribute | meaning", "Raises": "raises | when"}
+_LIST_PREFIXES = {"Args": "", "Attributes": "", "Raises": "Raises "}
 
 
 @dataclass(frozen=True)
@@ -125,21 +125,27 @@ def _format_code(*statements: ast.stmt) -> str:
     return "\n".join(["```python", *map(ast.unparse, statements), "```"])
 
 
-def _format_paragraph(paragraph: str) -> str:
-    """Return a paragraph of a docstring as Markdown. Arguments, attributes and errors become tables."""
+def _format_paragraph(paragraph: str, explained: set[str]) -> str:
+    """Return a paragraph of a docstring as Markdown. Arguments, attributes and errors become lists.
+
+    `explained` collects the lines about arguments, so that each is shown only once for a class.
+    """
     paragraph = re.sub(r"docs/(\w+/([\w-]+\.md))", r"[\2](../\1)", paragraph)
     title, _, body = paragraph.partition(":\n")
     body = re.sub(r"\n +", " ", textwrap.dedent(body))
     if title == "Returns":
         return f"**Returns:** {body}"
-    if title not in _COLUMNS:
+    if title not in _LIST_PREFIXES:
         return paragraph
-    rows = [f"| {_COLUMNS[title]} |", "| --- | --- |"]
-    for line in body.splitlines():
+    lines = [line for line in body.splitlines() if line not in explained]
+    if title == "Args":
+        explained.update(lines)
+    items = []
+    for line in lines:
         names, meaning = line.split(": ", 1)
         quoted = ", ".join(f"`{name}`" for name in names.split(", "))
-        rows.append(f"| {quoted} | {meaning} |")
-    return "\n".join(rows)
+        items.append(f"- {_LIST_PREFIXES[title]}{quoted}: {meaning}")
+    return "\n".join(items)
 
 
 def _make_outline(definition: Definition) -> ast.stmt:
@@ -153,7 +159,7 @@ def _make_outline(definition: Definition) -> ast.stmt:
     return outline
 
 
-def _describe(definition: Definition, heading_mark: str = "###") -> Iterator[str]:
+def _describe(definition: Definition, explained: set[str], heading_mark: str = "###") -> Iterator[str]:
     """Yield the paragraphs about a function, or about a class and its methods."""
     yield f"{heading_mark} `{definition.name}`"
     paragraphs = definition.docstring.split("\n\n")
@@ -161,11 +167,11 @@ def _describe(definition: Definition, heading_mark: str = "###") -> Iterator[str
         yield paragraphs[0]  # the others are about the constructor
     else:
         yield _format_code(_make_outline(definition))
-        yield from map(_format_paragraph, paragraphs)
+        yield from filter(None, (_format_paragraph(paragraph, explained) for paragraph in paragraphs))
     for method in _list_methods(definition):
         is_in_python_manual = definition.name == "LogHandler" and hasattr(logging.Handler, _get_name(method.statement))
         if not is_in_python_manual:
-            yield from _describe(method, "####")
+            yield from _describe(method, explained, "####")
 
 
 def _format_code_blocks(page: str) -> str:
@@ -179,7 +185,7 @@ def render_page() -> str:
     aliases = [_find_definition(module, name).statement for name, module in _ALIASES.items()]
     parts = ["The signatures use these names for types:", _format_code(*aliases)]
     for name in _SHOWN:
-        parts += _describe(definitions[name])
+        parts += _describe(definitions[name], set())
     tables = PAGE.read_text("utf-8").partition(MARKER)[0]
     return _format_code_blocks(f"{tables}{MARKER}\n" + "\n\n".join(parts) + "\n")
 
