@@ -62,12 +62,13 @@ def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path, request, eng
         printed = {}
         installation = list_lines(read_blocks("installation.md")["Linux, macOS and WSL"]) if engine_name == "local" else []
         for command in installation + commands():
-            if command.startswith("votesync up"):
+            if command == "votesync up --nodes 5":
                 assert "There is no shared_data/output.txt" in shell.run("votesync verify"), "the demo has left nothing here"
             # `make demo` needs the most time, because it also installs the packages.
             printed[command] = shell.run(f"{command}\necho ended with $?", 5 * LIMIT, AWAITED.get(command))
             assert f"ended with {130 if command in AWAITED else 0}" in printed[command], printed[command]
         assert f"5 nodes and 5 clients on the {engine_name} engine" in printed["votesync up --nodes 5"]
+        assert re.search(rf"3 nodes and \d clients on the {engine_name} engine", printed["votesync up --nodes 3"])
         assert "of 5: majority" in printed["votesync tail"]
         assert printed["votesync tail --event leader"].count("leads term") >= 2, "the elections before and after the kill"
         assert PASSES_ALL in printed["votesync verify"], printed["votesync verify"]
