@@ -15,6 +15,7 @@ from typing import Literal, NamedTuple
 from votesync_cli.chaos.accesses import TURN_GAP_S, AccessHistory, Arrived, Done, Update
 from votesync_cli.chaos.lost_updates import find_lost_update
 from votesync_cli.chaos.slow_plan import SlowPlan, Write
+from votesync_cli.chaos.turns import TurnCounter
 from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS
 from votesync_cli.sections.reader import CriticalSection
 
@@ -91,17 +92,20 @@ class SlowTest:
     """A test of these `nodes` for at most so many `seconds` from its first event.
 
     `turns` counts how often each node has come to write, and `tested` how often it was held and has then written.
+    After its plan, the test goes on counting until there are more than the `expected_turns`.
     """
 
-    def __init__(self, nodes: Sequence[str], plan: SlowPlan, seconds: float) -> None:
+    def __init__(self, nodes: Sequence[str], plan: SlowPlan, seconds: float, expected_turns: int = 0) -> None:
         self.plan = plan
         self.history = AccessHistory()
-        self.turns = Counter[str]()
+        self.turn_counter = TurnCounter()
+        self.turns = self.turn_counter.counts
         self.tested = Counter[str]()
         self.finding: TwoWriters | Update | None = None  # a lost update is found only at the end, from all updates
         self.is_over = False
         self._nodes = nodes
         self._seconds = seconds
+        self._expected_turns = expected_turns
         self._deadline = math.inf
         self._now = 0.0
         self._resumed_at = 0.0  # the end of the last delay
@@ -113,6 +117,8 @@ class SlowTest:
         self._release_at: dict[int, float] = {}  # of the calls that are held too briefly to be recorded
         self._held_turns: dict[int, Write] = {}
         self._later_writes = 0
+        self._unseen_turns = 0  # how often the file has grown without a call, as it does under a lease if it stays open
+        self._has_seen_change = False  # since the file last grew
         self._held_reads = 0
         self._suspect_reads = 0
 
@@ -131,8 +137,13 @@ class SlowTest:
             return list(self._handle_result(event))
         self._waiting[event.call] = event
         may_hold = not (self.finding or self.is_over) and now < self._deadline  # events are still handled after the end
-        if self.history.note_arrival(event) and may_hold:
-            return list(self._handle_write(event))
+        if self.history.note_arrival(event):
+            begins_turn = self.turn_counter.note_write(event)
+            if begins_turn:
+                self._later_writes = 0
+                self.history.last_held.pop(event.node, None)
+            if may_hold:
+                return list(self._handle_write(event, begins_turn=begins_turn))
         if event.operation == "read" and may_hold and not self._meeting:
             return list(self._handle_read(event))
         return list(self._release([event.call]))
@@ -166,7 +177,7 @@ class SlowTest:
     def _list_waiting_reads(self) -> list[int]:
         return [call.call for call in self._waiting.values() if call.operation == "read"]
 
-    def _handle_write(self, write: Arrived) -> Iterator[Action]:
+    def _handle_write(self, write: Arrived, *, begins_turn: bool) -> Iterator[Action]:
         first = next((each for each in self._writes.values() if each.node != write.node), None)
         self._writes[write.call] = write
         if self._meeting:
@@ -178,38 +189,43 @@ class SlowTest:
             self._meeting = _Meeting(TwoWriters(first, write, self._now), {first.call, write.call}, self._now + STALL_SECONDS)
             yield from self._release([write.call])  # it goes first, so that the file shows the mistake too
             return
-        if self._delay and self._delay.kind == "read":
+        if self._delay and (self._delay.kind == "read" or (self._delay.kind == "pause" and self._needs_hold(write.node))):
             yield from self._end_delay()
         if not self._delay:
-            yield from self._hold_write(write)
+            yield from self._hold_turn(write) if begins_turn or self._needs_hold(write.node) else self._hold_later_write(write)
             held_until = self._delay.until if self._delay else self._now
             self._release_at |= dict.fromkeys(self._list_waiting_reads(), held_until + _READ_MARGIN_S)
         elif self._delay.kind == "pause":
             yield from self._release([write.call])
 
-    def _hold_write(self, write: Arrived) -> Iterator[Action]:
-        """Choose the delay of a write while no other delay is active."""
+    def _needs_hold(self, node: str) -> bool:
+        """Return whether this may be the only chance to test a node. Nodes that were already writing rounds write again."""
+        return node not in self.tested and (self.plan.starts_nodes or not self._progress.has_rounds)
+
+    def _has_emptied_file(self, write: Arrived) -> bool:
+        """Return whether a write fills the file again. A node that appends later may have emptied it only at its start."""
         last = self.history.last_change
-        own = last if last and last.node == write.node else None
-        is_soon = own is not None and write.at - own.at < TURN_GAP_S
-        # A reader should not meet an empty file for long. But a node that appends later may have emptied it only at its start.
-        is_file_empty = own is not None and own.operation == "empty" and (is_soon or write.operation != "append")
-        if (is_soon or is_file_empty) and self.history.writers:
-            self._later_writes += 1
-            if is_file_empty or self._later_writes > _HELD_LATER_WRITES:
-                yield from self._release([write.call])
-            else:
-                self._release_at[write.call] = self._now + _LATER_WRITE_S
-            return
-        self.turns[write.node] += 1
-        self._later_writes = 0
+        if last is None or (last.node, last.operation) != (write.node, "empty"):
+            return False
+        return write.operation != "append" or write.at - last.at < TURN_GAP_S
+
+    def _hold_later_write(self, write: Arrived) -> Iterator[Action]:
+        self._later_writes += 1
+        if self._has_emptied_file(write) or self._later_writes > _HELD_LATER_WRITES:
+            yield from self._release([write.call])
+        else:
+            self._release_at[write.call] = self._now + _LATER_WRITE_S
+
+    def _hold_turn(self, write: Arrived) -> Iterator[Action]:
+        """Choose the delay of a turn's first write while no other delay is active."""
         index = self._nodes.index(write.node) if write.node in self._nodes else 0
-        turn = Write(index, self._progress.place)
+        turn = Write(index, self._progress.place, self._needs_hold(write.node))
         delay = self._choose_delay(turn)
         if delay and delay.kind == "write":
             self._held_turns[write.call] = turn
             self.history.last_held[write.node] = write
-            yield self._begin_delay(BeginDelay("write", write.node, _LATER_WRITE_S if is_file_empty else delay.seconds))
+            seconds = _LATER_WRITE_S if self._has_emptied_file(write) else delay.seconds  # no reader meets it empty for long
+            yield self._begin_delay(BeginDelay("write", write.node, seconds))
             return
         if delay:
             yield self._begin_delay(delay)
@@ -217,11 +233,21 @@ class SlowTest:
 
     def _choose_delay(self, write: Write | None) -> BeginDelay | None:
         progress = self._progress
-        if self.plan.holds_every_write(self._count_messages(), has_rounds=progress.has_rounds) or progress.is_starting:
-            delay = self.plan.choose_first_hold(write, self._count_messages()) if write else None
+        messages = self._count_messages()
+        if self.plan.holds_every_write(messages, has_rounds=progress.has_rounds) or progress.is_starting:
+            has_time = not progress.has_rounds and self._deadline - self._now > self._seconds / 2
+            delay = self.plan.choose_first_hold(write, messages, has_time=has_time) if write else None
+        elif self._is_only_counting() and not (write and write.is_first):
+            delay = None
         else:
-            delay = self.plan.choose_delay(write, self._count_messages(), self._count_quiet_seconds())
+            delay = self.plan.choose_delay(write, messages, self._count_quiet_seconds())
         return BeginDelay(delay.kind, self._nodes[delay.node], delay.lasts) if delay else None
+
+    def _is_only_counting(self) -> bool:
+        """Return whether the plan is over, and the test goes on only because the user expects further turns."""
+        messages = self._count_messages()
+        expects_more = not self._progress.has_rounds and messages <= self._expected_turns
+        return expects_more and self.plan.has_covered_enough(messages)
 
     def _handle_result(self, result: Done) -> Iterator[Action]:
         self._writes.pop(result.call, None)
@@ -232,6 +258,8 @@ class SlowTest:
             self.plan.writes.append(turn)
             self.tested[result.node] += 1
         self.history.note_result(result)
+        self.turn_counter.note_result(result)
+        self._has_seen_change |= result.operation not in (None, "read")
         if result.operation not in (None, "read", "empty") and not (self._delay and self._delay.kind == "read"):
             yield from self._release(self._list_waiting_reads())
         meeting = self._meeting
@@ -251,9 +279,12 @@ class SlowTest:
         self._meeting = None
         waiting = [self._writes.pop(call) for call in self._waiting if call in self._writes]
         for write in waiting:
-            yield from self._handle_write(write)
+            yield from self._handle_write(write, begins_turn=True)
 
     def _handle_progress(self, progress: Progress) -> Iterator[Action]:
+        if progress.messages > self._progress.messages:
+            self._unseen_turns += not (self._has_seen_change or self._writes)
+            self._has_seen_change = False
         self._progress = progress
         if progress.is_starting and not self.turns:  # a download or a job may come before the nodes
             self._deadline = self._now + self._seconds
@@ -273,13 +304,14 @@ class SlowTest:
             self.is_over = progress.has_other_finding or not awaits_write
         elif not (self._delay or self._writes or self.finding or progress.is_starting):
             has_grown = progress.changed_at is not None and progress.changed_at > self._resumed_at
-            self.is_over = self.has_file_stopped or (has_grown and self.plan.has_covered_enough(self._count_messages()))
+            is_covered = self.plan.has_covered_enough(self._count_messages()) and not self._is_only_counting()
+            self.is_over = self.has_file_stopped or (has_grown and is_covered)
             if has_grown and not self.is_over and (delay := self._choose_delay(None)):
                 yield self._begin_delay(delay)
 
     def _count_messages(self) -> int:
-        """Return how far the nodes have come. A value that they rewrite has no more lines than before."""
-        return self._progress.messages if self._progress.has_rounds else max(self._progress.messages, self.turns.total())
+        """Return how far the nodes have come: the messages of their rounds, or else their turns, whatever lines these write."""
+        return self._progress.messages if self._progress.has_rounds else self.turns.total() + self._unseen_turns
 
     def _count_quiet_seconds(self) -> float:
         return self._now - max(self._resumed_at, self._progress.changed_at or 0.0)

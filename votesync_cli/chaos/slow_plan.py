@@ -29,7 +29,7 @@ class Delay:
     """A delay. The field names are JSON keys.
 
     A pause comes `after` so many messages since the previous planned delay, once the file has been unchanged for `quiet`
-    seconds. `node` is the index of the node that is paused if the `target` is not known.
+    seconds. `node` is the index of the node that is delayed if the `target` is not known.
     """
 
     kind: Literal["write", "pause"]
@@ -45,6 +45,7 @@ class Write(NamedTuple):
 
     node: int
     place: int
+    is_first: bool = False  # the node is still untested, and may never write again
 
 
 def draw_delays(seed: int, nodes: int) -> list[Delay]:
@@ -61,7 +62,7 @@ def draw_delays(seed: int, nodes: int) -> list[Delay]:
     delays = [Delay("write", "first of a round", _LONG_S, order[-1]), replace(draw_pause(order[0], _LONG_S), quiet=_QUIET_S[0])]
     for node in order[1:]:
         delays += [draw_writer_pause(node), draw_pause(node, _NODE_PAUSE_S)]
-    delays.insert(4, Delay("write", "within a round", _LONG_S, order[nodes // 2]))
+    delays.insert(4, Delay("write", "within a round", _LONG_S, order[(nodes - 1) // 2]))
     for node in rng.choices(order, k=_LAST_PAUSES // 2):
         delays += [draw_writer_pause(node), draw_pause(node, _SHORT_PAUSE_S)]
     return delays
@@ -75,6 +76,7 @@ class SlowPlan:
     pending: Sequence[Delay]
     starts_nodes: bool = False
     writes: list[Write] = field(default_factory=list)
+    _held_for_long: set[int] = field(default_factory=set)  # the nodes, in holds that were not planned
     _has_begun: bool = False
     _messages_at_planned: int = 0  # how many were written before the last planned delay
     _messages_at_delay: int = 0  # and before the last delay of any kind
@@ -84,17 +86,26 @@ class SlowPlan:
         few = self.nodes if has_rounds else _FEW_WRITES  # the plan is made for rounds
         return self.starts_nodes and not self._has_begun and len(self.writes) < few and not self._misses_writes(messages)
 
-    def choose_first_hold(self, write: Write, messages: int) -> Delay:
-        """Return the delay of one of the first few writes.
+    def choose_first_hold(self, write: Write, messages: int, *, has_time: bool) -> Delay:
+        """Return the delay of one of the first few writes. Unless the test `has_time`, only one of them is a long hold.
 
+        A short program ends before the plan begins, so the two nodes that the seed has chosen get their long holds here.
         Long holds make all nodes queue up, which hides a mistake that needs an idle node. So brief holds come between
-        the later ones.
+        the later ones, of which each node gets one at full length.
         """
         self._messages_at_planned = self._messages_at_delay = messages
         count = len(self.writes)
-        is_long = count < self.nodes or count % (self.nodes + 1) == self.nodes - 1
-        seconds = _FIRST_WRITE_S if is_long else _BRIEF_WRITE_S
-        return Delay("write", "one", _LONG_S if count == 2 * self.nodes else seconds, write.node)
+        planned = next((delay for delay in self.pending if delay.kind == "write" and delay.node == write.node), None)
+        has_rival = any(other.node != write.node for other in self.writes)  # until then, the format may be unknown too
+        if planned and has_rival and has_time:
+            self.pending = [delay for delay in self.pending if delay is not planned]
+            return planned
+        is_later_hold = count >= self.nodes and count % (self.nodes + 1) == self.nodes - 1
+        if is_later_hold and (has_time or not self._held_for_long) and write.node not in self._held_for_long:
+            self._held_for_long.add(write.node)
+            return Delay("write", "one", _LONG_S, write.node)
+        is_long = is_later_hold or write.is_first or count < self.nodes
+        return Delay("write", "one", _FIRST_WRITE_S if is_long else _BRIEF_WRITE_S, write.node)
 
     def choose_delay(self, write: Write | None, messages: int, quiet_seconds: float) -> Delay | None:
         """Return the delay that begins now, if any. `write` is the one that waits, and the run has written `messages`."""
@@ -105,7 +116,8 @@ class SlowPlan:
             self.pending = self.pending[1:]
             self._has_begun = True
             self._messages_at_planned = messages
-        elif write and self._has_begun:  # the first delay waits for a new round, where the file can confirm a wrong order
+        elif write and (self._has_begun or write.is_first or not write.place):
+            # Otherwise the first delay waits for a new round, where the file can confirm a wrong order.
             delay = Delay("write", "one", _SHORT_WRITE_S)
         else:
             return None
@@ -121,7 +133,7 @@ class SlowPlan:
                 return replace(delay, kind="pause") if self._misses_writes(messages) else None
             is_at_place = (write.place == 0) == (delay.target == "first of a round")
             return delay if is_at_place or is_overdue else None
-        if waited < delay.after:
+        if waited < delay.after or (write and write.is_first):
             return None
         if delay.target == "last writer":
             return replace(delay, node=self.writes[-1].node) if self.writes else delay

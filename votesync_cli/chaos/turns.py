@@ -1,0 +1,77 @@
+"""Tells the nodes' turns at the file apart, for the plan of the slow test and for its count. Does no I/O.
+
+A change begins a turn if the last one was another node's, if the node has read the file since, or if it discards all that the
+node has written. Otherwise the calls do not show whether one turn has two writes, and only their distance suggests it.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from votesync_cli.chaos.accesses import TURN_GAP_S, Arrived, Done
+
+_LONGEST_BURST_S = 1.0  # of writes without a gap that are taken for one turn
+
+
+class TurnCounter:
+    """The `counts` of each node's turns. It `has_guessed` if the calls have left the beginning of one open.
+
+    The `first_contents` are not among them: a write that sets the file up looks like a first turn that finds no file.
+    """
+
+    def __init__(self) -> None:
+        self.counts = Counter[str]()
+        self.first_contents = 0
+        self.has_guessed = False
+        self.has_rewritten = False
+        self._first_calls: dict[int, Arrived] = {}  # of the turns, until they are done
+        self._later_calls: set[int] = set()
+        self._last: Done | None = None  # the last change within a turn
+        self._began_at = 0.0
+        self._has_read = False  # the node of the last change has, since then
+        self._has_emptied = False  # within the current turn
+
+    def note_write(self, write: Arrived) -> bool:
+        """Note a change that is about to be made, and that is no part of the set-up. Return whether it begins a turn."""
+        if self._continues_turn(write):
+            self._later_calls.add(write.call)
+            return False
+        self.counts[write.node] += 1
+        self._first_calls[write.call] = write
+        self._has_emptied = False
+        return True
+
+    def note_result(self, result: Done) -> None:
+        """Note what a call has done."""
+        first = self._first_calls.pop(result.call, None)
+        is_in_turn = first is not None or result.call in self._later_calls
+        self._later_calls.discard(result.call)
+        if result.operation is None:
+            if first and first.operation != "open":  # a lease does not show whether an `open` has led to a write
+                self.counts -= Counter([first.node])
+        elif result.operation == "read":
+            self._has_read |= self._last is not None and self._last.node == result.node
+        elif is_in_turn:
+            is_new_content = result.operation in ("empty", "replace")
+            is_overwrite = result.operation == "write" and self._last is not None and result.overwrites(self._last)
+            self.has_rewritten |= is_new_content or is_overwrite
+            self._has_emptied |= result.operation == "empty"
+            self._has_read = False
+            self._began_at = result.at if first else self._began_at
+            self._last = result
+        elif result.text and not result.start:
+            self.first_contents += 1
+
+    def _continues_turn(self, write: Arrived) -> bool:
+        last = self._last
+        if last is None or last.node != write.node:
+            return False
+        if last.operation == "empty" and write.operation != "append":  # a node that appends may have emptied it at its start
+            return True
+        if self._has_read or write.operation in ("empty", "replace"):
+            return False
+        if write.operation == "resize":  # it cuts off the rest of a longer value
+            return True
+        is_soon = write.at - last.at < TURN_GAP_S and write.at - self._began_at < _LONGEST_BURST_S
+        self.has_guessed |= not (self._has_emptied and is_soon)
+        return is_soon
