@@ -12,9 +12,11 @@ from typing import Any
 from votesync_cli.chaos.accesses import QUOTED_BYTES, Arrived, Done
 from votesync_cli.cluster.engines.base import Containers
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
 
 _START_TIMEOUT_S = 30.0
+_END_TIMEOUT_S = 5.0
 _DELAYED_SHARE = 0.3  # of the sends, so that requests cross
 _LONGEST_SEND_DELAY_S = 0.15
 
@@ -27,10 +29,16 @@ def name_traced_containers(containers: Containers, project: ComposeProject) -> d
 
 
 class Tracer:
-    """An `Observer` with ptrace. It has a `problem` at once if the engine or its kernel refuses that."""
+    """An `Observer` with ptrace. It has a `problem` at once if the engine or its kernel refuses that.
 
-    def __init__(self, containers: Containers, project: ComposeProject, seed: int) -> None:
+    Nodes that run already may write before it has attached. So a missed change counts only after the first traced one, unless
+    the tracer `precedes_nodes`.
+    """
+
+    def __init__(self, containers: Containers, project: ComposeProject, seed: int, *, precedes_nodes: bool = False) -> None:
         self.problem = ""
+        self.has_missed_change = False  # of the file, which no traced call has made
+        self._expects_all_changes = precedes_nodes
         self._cleanup = contextlib.ExitStack()
         self._rest = b""
         self._names: Mapping[str, str] = {}
@@ -40,6 +48,7 @@ class Tracer:
         except VotesyncError as error:
             self.give_up(error.message)
             return
+        self._cleanup.callback(self._end_program)
         if not self._read_lines(_START_TIMEOUT_S):
             self.give_up("the tracer has not answered")
         self._send_request(sends=[seed, _DELAYED_SHARE, _LONGEST_SEND_DELAY_S], quoted_bytes=QUOTED_BYTES)
@@ -54,9 +63,13 @@ class Tracer:
         """Implement `Observer.read_events`."""
         events: list[Arrived | Done] = []
         for line in self._read_lines(seconds):
-            if line.pop("event") == "arrived":
+            kind = line.pop("event")
+            if kind == "missed":
+                self.has_missed_change |= self._expects_all_changes
+            elif kind == "arrived":
                 events.append(Arrived(**line))
             else:
+                self._expects_all_changes |= line["operation"] not in (None, "read")
                 line |= {key: line[key].encode("latin-1") for key in ("text", "file_text") if key in line}
                 events.append(Done(**line))
         return events
@@ -66,13 +79,21 @@ class Tracer:
         self._send_request(release=call)
 
     def close(self) -> None:
-        """End the program, upon which the kernel lets all processes go on."""
+        """End the program, which lets all processes go on."""
         self._cleanup.close()
 
     def give_up(self, reason: str) -> None:
         """Close the tracer, and keep the first reason for that as its `problem`."""
         self.problem = self.problem or f"Tracing is not possible here: {reason.removesuffix('.')}."
         self.close()
+
+    def _end_program(self) -> None:
+        """Wait for the program to end by itself. If it is killed, the call of a stopped thread may fail with EINTR."""
+        with suppress_and_log(OSError):
+            self._connection.settimeout(_END_TIMEOUT_S)
+            self._connection.sendall(b'{"end": true}\n')
+            while self._connection.recv(65536):
+                pass
 
     def _send_request(self, **request: object) -> None:
         if self.problem:
@@ -92,6 +113,6 @@ class Tracer:
             return []
         *texts, self._rest = (self._rest + data).split(b"\n")
         lines = [json.loads(text) for text in texts] if data else [{"error": "the tracer's container has ended"}]
-        if lines and "error" in lines[-1]:
-            self.give_up(lines.pop()["error"])
-        return lines
+        if errors := [line["error"] for line in lines if "error" in line]:
+            self.give_up(errors[0])
+        return [line for line in lines if "error" not in line]

@@ -1,18 +1,19 @@
 """A program that follows the system calls of some containers with ptrace(2), and stops each one that uses the shared file.
 
 An engine runs this text with `python -c` in a container, so it imports nothing of votesync. Its argument is its own mount of
-the file. It changes no memory and no register of a process. It ends with its input, and the kernel then lets every process
-go on.
+the file. It changes no memory of a process, and a register only in `restart_interrupted_call`. It ends with its input, and the
+kernel then lets every process go on.
 
-Input and output are lines of JSON. It takes `{"containers": {ID: NAME}}`, `{"release": CALL}`, `{"quoted_bytes": COUNT}`
-and `{"sends": [SEED, SHARE, SECONDS]}`. It gives `{"ready": true}` or `{"error": TEXT}`, and an `event` when a call has
-`arrived` and when it is `done`.
+Input and output are lines of JSON. It takes `{"containers": {ID: NAME}}`, `{"release": CALL}`, `{"quoted_bytes": COUNT}`,
+`{"sends": [SEED, SHARE, SECONDS]}` and `{"end": true}`. It gives `{"ready": true}` or `{"error": TEXT}`, and an `event` when a
+call has `arrived`, when it is `done`, and when it has `missed` a change of the file.
 """
 
 from __future__ import annotations
 
 import contextlib
 import ctypes
+import errno
 import itertools
 import json
 import mmap
@@ -72,7 +73,11 @@ _PATH_ARGUMENT = dict.fromkeys(("truncate", "creat", "open", "unlink"), 0)
 _PATH_ARGUMENT |= {"openat": 1, "openat2": 1, "unlinkat": 1, "rename": 1, "renameat": 3, "renameat2": 3}
 _CALLS_WITH_DIRECTORY = ("openat", "openat2", "unlinkat", "renameat", "renameat2")
 
-_SYSCALL, _SEIZE, _INTERRUPT, _LISTEN, _GET_SYSCALL_INFO = 24, 0x4206, 0x4207, 0x4208, 0x420E
+_POKEUSER, _CONT, _GETREGS, _DETACH, _SYSCALL = 6, 7, 12, 17, 24
+_GETSIGINFO, _SEIZE, _INTERRUPT, _LISTEN, _GET_SYSCALL_INFO = 0x4202, 0x4206, 0x4207, 0x4208, 0x420E
+_RAX, _ORIG_RAX = 10, 15  # in the `struct user_regs_struct` of x86-64: the result of a call, and its number
+_ERESTARTNOHAND = 514
+_FAULTS = ("SIGSEGV", "SIGBUS", "SIGILL", "SIGFPE", "SIGTRAP")
 _OPTIONS = 0x1F  # PTRACE_O_TRACESYSGOOD, and those that follow fork, vfork, clone and exec
 _ENTRY, _EXIT = 1, 2
 _EVENT_STOP = 128
@@ -82,6 +87,8 @@ _PATH_BYTES = 4096
 _QUICK_SCAN_S = 0.005  # while a container has no traced process, since it may be about to start
 _SLOW_SCAN_S = 0.2
 _YOUNG_S = 2.0  # for which a new process may still be moved into a container
+_ENDING_S = 0.1  # in which each thread that is not blocked comes to its next stop
+_COMPARED_BYTES = 65536
 _LONGEST_STOP_S = 30.0  # votesync itself may be suspended, or cut off from the engine
 
 
@@ -96,6 +103,37 @@ def read_call(thread: int) -> Sequence[int]:
     info = (ctypes.c_int64 * 11)()
     call_ptrace(_GET_SYSCALL_INFO, thread, ctypes.sizeof(info), ctypes.addressof(info))
     return info[:]
+
+
+def restart_interrupted_call(thread: int) -> None:
+    """Let the kernel repeat a call that is about to fail with EINTR, unless a signal handler runs. Raises: OSError.
+
+    Attaching, a pause and a signal that an untraced process ignores all wake a thread. Linux repeats most calls then, but not
+    `epoll_wait`, or a `recv` with a timeout. On arm64, it has decided that before the stop at which the tracer attaches.
+    """
+    if read_call(thread)[0] >> 32 & 0xFFFFFFFF != ARCHITECTURES[0]:
+        return
+    registers = (ctypes.c_int64 * 27)()
+    call_ptrace(_GETREGS, thread, 0, ctypes.addressof(registers))
+    if registers[_RAX] == -errno.EINTR and registers[_ORIG_RAX] >= 0:
+        call_ptrace(_INTERRUPT, thread)  # the kernel acts on the new result only on its way to a signal or a stop
+        call_ptrace(_POKEUSER, thread, 8 * _RAX, -_ERESTARTNOHAND)
+
+
+def is_fatal_fault(thread: int, cause: int) -> bool:
+    """Return whether a thread's own instruction has caused the signal of its stop, and it has no handler. Raises: OSError."""
+    if cause not in (signal.Signals[name] for name in _FAULTS):
+        return False
+    info = (ctypes.c_int32 * 32)()
+    call_ptrace(_GETSIGINFO, thread, 0, ctypes.addressof(info))
+    is_from_kernel = info[2] > 0  # `si_code`
+    handled = int(Path(f"/proc/{thread}/status").read_bytes().partition(b"\nSigCgt:")[2].split()[0], 16)
+    return is_from_kernel and not handled >> cause - 1 & 1
+
+
+def is_runtime(thread: int) -> bool:
+    """Return whether a thread still sets its container up, and has yet to execute the container's program. Raises: OSError."""
+    return os.path.basename(Path(f"/proc/{thread}/cmdline").read_bytes().partition(b"\0")[0]) in (b"runc", b"crun")
 
 
 def check_tracing() -> None:
@@ -150,7 +188,8 @@ def classify_path_call(thread: int, name: str, arguments: Sequence[int], file: P
     if only_reads:
         return ("open to read", 0) if is_its_name else None
     if name.startswith("rename"):
-        return ("replace", 0) if is_its_name else None
+        removal = "unlinkat" if name in _CALLS_WITH_DIRECTORY else "unlink"  # which is what happens to the old name
+        return ("replace", 0) if is_its_name else classify_path_call(thread, removal, arguments, file)
     if not (is_its_name or (not name.startswith("unlink") and is_same_file(path, file))):
         return None
     return ("resize", arguments[1]) if name == "truncate" and arguments[1] else ("empty", 0)
@@ -218,6 +257,8 @@ class Tracer:
         self._send_share = self._send_seconds = 0.0
         self._scanned_at = 0.0
         self._next_full_scan = 0.0
+        self._content = self._read_content()  # as the last traced call has left it
+        self._is_ending = False
 
     def handle_request(self, request: dict[str, Any]) -> None:
         """Do what a line of the input says."""
@@ -237,19 +278,50 @@ class Tracer:
         interval = _SLOW_SCAN_S if set(self._containers.values()) <= set(self._names.values()) else _QUICK_SCAN_S
         if now >= self._scanned_at + interval:
             self._scan_processes(now)
+            self._check_content()
         for thread, status in list(_collect_stops()):  # all of them first, so that a busy thread starves no other
             if not os.WIFSTOPPED(status):
                 self._finish_call(thread, -1)
                 self._names.pop(thread, None)
                 self._stopped_until.pop(thread, None)
                 continue
-            with contextlib.suppress(ProcessLookupError):  # its exit is reported next
+            with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # its exit is reported next
                 self._handle_stop(thread, status, now)
         for thread in [thread for thread, until in self._stopped_until.items() if until <= now]:
+            if thread in self._calls:
+                self._check_content()
             del self._stopped_until[thread]
             with contextlib.suppress(ProcessLookupError):
-                call_ptrace(_SYSCALL, thread)
+                call_ptrace(_CONT if self._is_ending else _SYSCALL, thread)
         return max(0.0, min([self._scanned_at + interval, *self._stopped_until.values()]) - now)
+
+    def release_threads(self) -> None:
+        """Let all threads go on without further stops. Raises: OSError.
+
+        The tracer's exit wakes a stopped thread as a signal does, so a call that it is about to make could fail with EINTR.
+        """
+        self._is_ending = True
+        self._containers = {}
+        self._calls.clear()
+        deadline = time.monotonic() + _ENDING_S
+        while (now := time.monotonic()) < deadline:
+            time.sleep(_QUICK_SCAN_S)
+            self._stopped_until = dict.fromkeys(self._stopped_until, 0.0)
+            self._delays_after_send.clear()
+            self.advance(now)
+
+    def _read_content(self) -> tuple[int, bytes]:
+        """Return the size and the beginning of the file. Its time would also change without a write."""
+        with contextlib.suppress(OSError):  # a missing file counts as an empty one
+            return self._file.lstat().st_size, read_beginning(self._file, 0, _COMPARED_BYTES)
+        return 0, b""
+
+    def _check_content(self) -> None:
+        """Report it if the file has changed although no traced call was changing it. Raises: OSError."""
+        running = {call["operation"] for thread, call in self._calls.items() if thread not in self._stopped_until}
+        if not self._is_ending and running <= {"read", "open to read"} and (content := self._read_content()) != self._content:
+            self._content = content
+            send_line(event="missed")
 
     def _find_container(self, thread: int) -> str:
         """Return the name of a thread's container, or "" if that is none of the project's."""
@@ -277,9 +349,8 @@ class Tracer:
 
     def _attach_process(self, process: int, name: str) -> None:
         """Trace all threads of a process. Raises: OSError."""
-        program = os.path.basename(Path(f"/proc/{process}/cmdline").read_bytes().partition(b"\0")[0])
-        if program in (b"", b"runc", b"crun"):  # it is within an `exec`, or is still setting the container up
-            return
+        # AppArmor keeps the tracer from the runtime, so a later scan has to try again. An `exec` has no command line at first.
+        may_be_refused = is_runtime(process) or not Path(f"/proc/{process}/cmdline").read_bytes()
         tried = set(self._names)
         while threads := set(map(int, os.listdir(f"/proc/{process}/task"))) - tried:
             tried |= threads
@@ -291,6 +362,8 @@ class Tracer:
                 except ProcessLookupError:
                     continue  # this thread has exited, but others may be left
                 except PermissionError as error:
+                    if may_be_refused:
+                        continue
                     status = Path(f"/proc/{thread}/status").read_text("utf-8", "replace")
                     if not any(row in status for row in ("State:\tZ", "State:\tX", f"TracerPid:\t{os.getpid()}\n")):
                         raise OSError(0, f"{name} cannot be traced ({error.strerror})") from None
@@ -299,20 +372,33 @@ class Tracer:
         """Let a stopped thread go on, now or later. Raises: OSError; ProcessLookupError if it has been killed."""
         if thread not in self._names:  # a traced thread has created it
             self._names[thread] = self._find_container(thread)
-        cause = os.WSTOPSIG(status)
-        event = status >> 16
-        if cause != signal.SIGTRAP | 0x80:
-            is_suspended = event == _EVENT_STOP and cause != signal.SIGTRAP  # by SIGSTOP or the like
-            call_ptrace(_LISTEN if is_suspended else _SYSCALL, thread, 0, 0 if event else cause)
+        if os.WSTOPSIG(status) != signal.SIGTRAP | 0x80:
+            self._handle_signal_or_event(thread, os.WSTOPSIG(status), status >> 16)
             return
         header, _, _, number, *arguments = read_call(thread)
         seconds = 0.0
         if header & 0xFF == _EXIT:
             self._finish_call(thread, number)
+            if number == -errno.EINTR:
+                restart_interrupted_call(thread)
             seconds = self._delays_after_send.pop(thread, 0.0)
         elif header & 0xFF == _ENTRY and (name := _CALL_NAMES.get((header >> 32 & 0xFFFFFFFF, number))):
             seconds = self._begin_call(thread, name, arguments, now)
         self._stopped_until[thread] = now + seconds
+
+    def _handle_signal_or_event(self, thread: int, cause: int, event: int) -> None:
+        """Let a thread go on that is not stopped at a call. Raises: OSError; ProcessLookupError if it has been killed."""
+        if event == _EVENT_STOP and cause != signal.SIGTRAP:  # SIGSTOP or the like has suspended it
+            call_ptrace(_LISTEN, thread)
+        elif not event and is_fatal_fault(thread, cause):
+            # Linux drops this signal for a traced process 1. Once it is detached, it repeats the instruction, and dies.
+            call_ptrace(_DETACH, thread, 0, cause)
+            del self._names[thread]
+        else:
+            if event == _EVENT_STOP:
+                restart_interrupted_call(thread)
+            # The runtime's calls are not followed. It stops again at its `exec`, before the program's first instruction.
+            call_ptrace(_CONT if self._is_ending or is_runtime(thread) else _SYSCALL, thread, 0, 0 if event else cause)
 
     def _begin_call(self, thread: int, name: str, arguments: Sequence[int], now: float) -> float:
         """Report a call if it uses the file. Return for how long its thread stays stopped at most. Raises: OSError."""
@@ -320,13 +406,14 @@ class Tracer:
         access = None
         with contextlib.suppress(OSError):  # a wrong descriptor or address, with which the call fails too
             access = classify_call(thread, name, arguments, self._file)
-        if not access or (access[0] in ("read", "open to read") and node in self._readers):
+        if not access or self._is_ending or (access[0] in ("read", "open to read") and node in self._readers):
             return 0.0
         operation, start = access
         if operation == "send":
             return self._choose_send_delay(thread, node, now)
         if operation == "map":
-            raise OSError(0, f"{node} writes the file through mmap, which needs no further system call")
+            send_line(error=f"{node} writes the file through mmap, which needs no further system call")
+            return _LONGEST_STOP_S
         call = {"call": next(self._numbers), "node": node, "operation": operation}
         self._calls[thread] = call | {"start": start, "inode": self._find_inode()}
         if operation == "read" and node in self._openers:
@@ -362,6 +449,8 @@ class Tracer:
         if (call := self._calls.pop(thread, None)) is None:
             return
         operation = call["operation"]
+        if operation not in ("read", "open to read"):
+            self._content = self._read_content()
         text = b""
         size = result if operation in ("read", "write", "append") else None  # otherwise, the whole rest has changed
         is_replaced = call.pop("inode") != self._find_inode()
@@ -393,6 +482,13 @@ def trace_until_end_of_input(file: Path) -> None:
     stops = _libc.signalfd(-1, (ctypes.c_uint64 * 16)(1 << signal.SIGCHLD - 1), 0)
     tracer = Tracer(file)
     send_line(ready=True)
+    try:
+        _handle_input(tracer, stops)
+    finally:
+        tracer.release_threads()
+
+
+def _handle_input(tracer: Tracer, stops: int) -> None:
     rest = b""
     while True:
         readable = select.select([0, stops], [], [], tracer.advance(time.monotonic()))[0]
@@ -402,8 +498,10 @@ def trace_until_end_of_input(file: Path) -> None:
             if not (data := os.read(0, 65536)):
                 return
             *lines, rest = (rest + data).split(b"\n")
-            for line in lines:
-                tracer.handle_request(json.loads(line))
+            for request in map(json.loads, lines):
+                if "end" in request:
+                    return
+                tracer.handle_request(request)
 
 
 if __name__ == "__main__":
@@ -412,3 +510,4 @@ if __name__ == "__main__":
         trace_until_end_of_input(Path(sys.argv[1]))
     except OSError as error:
         send_line(error=error.strerror)
+    os._exit(0)  # at once, since nobody handles a stop any more

@@ -3,7 +3,9 @@
 import contextlib
 import json
 import os
+import platform
 import re
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -29,6 +31,18 @@ exec(open("do").read())
 open("done", "w").close()
 time.sleep(9999)
 """
+# Calls the C library, because Python would repeat an interrupted call. Only a `recv` with a timeout fails without a handler.
+RECEIVING_NODE = """
+import ctypes, errno, signal, socket, struct
+handled = []
+signal.signal(signal.SIGUSR1, lambda *_: handled.append(1))
+inbox = socket.socket(type=socket.SOCK_DGRAM)
+inbox.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", 9999, 0))
+while ctypes.CDLL(None, use_errno=True).recv(inbox.fileno(), None, 0, 0):
+    with open("/data/errors", "a") as log:
+        print(f"{errno.errorcode.get(ctypes.get_errno())}, handled: {bool(handled)}", file=log)
+"""
+CALL_OF_RECV = 45  # on x86-64
 BANK = """
 import fcntl, os, pathlib, time
 balance = pathlib.Path("/data/value")
@@ -51,7 +65,7 @@ def make_project(tmp_path, base_image):
         pytest.skip("Docker Compose is not installed")
     names = []
 
-    def make(program, **environment):
+    def make(program, *, settings=(), **environment):
         names.append(f"trace{os.getpid()}-{len(names)}")
         directory = tmp_path / names[-1]
         (directory / "data").mkdir(parents=True)
@@ -59,7 +73,9 @@ def make_project(tmp_path, base_image):
         (directory / ".env").write_text("VOTESYNC_OUTPUT=data/value\n", "utf-8")
         node = {"image": base_image, "init": True, "environment": environment, "volumes": ["./data:/data"]}
         commands = {"a": program, "b": program if environment else "import time; time.sleep(9999)"}
-        services = {name: node | {"command": ["python3", "-c", command]} for name, command in commands.items()}
+        services = {
+            name: node | {"command": ["python3", "-c", command], **dict(settings)} for name, command in commands.items()
+        }
         (directory / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")
         return directory
 
@@ -69,18 +85,25 @@ def make_project(tmp_path, base_image):
 
 
 @contextlib.contextmanager
-def trace(directory, statements):
-    """Start a project, let its node a run these statements under the tracer, and yield the tracer."""
-    votesync(directory, "up", "--no-wait")
+def open_tracer(directory, **options):
+    """Yield a tracer that follows the containers which a project has."""
     with (
         contextlib.chdir(directory),
         open_project(GlobalOptions()) as (engine, project),
-        contextlib.closing(Tracer(engine.containers, project, 1)) as tracer,
+        contextlib.closing(Tracer(engine.containers, project, 1, **options)) as tracer,
     ):
         if "control group" in tracer.problem:
             pytest.skip(tracer.problem)
         assert tracer.problem == ""
         tracer.follow_containers(engine.containers.name_containers(project))
+        yield tracer
+
+
+@contextlib.contextmanager
+def trace(directory, statements):
+    """Start a project, let its node a run these statements under the tracer, and yield the tracer."""
+    votesync(directory, "up", "--no-wait")
+    with open_tracer(directory) as tracer:
         until(lambda: all(list_tracers(directory.name)), "both nodes are traced")
         (directory / "data/next").write_text(statements, "utf-8")
         (directory / "data/next").rename(directory / "data/do")
@@ -108,22 +131,101 @@ def test_each_way_to_use_the_file_is_seen_and_no_other_file(make_project):
         ("pathlib.Path('/tmp/value').write_text('5')", []),
         ("shutil.copyfile('/tmp/value', 'value')", [("empty", 0, b""), ("write", 0, b"5")]),
         ("os.system('echo 6 >> value')", [("append", 1, b"6\n")]),
+        ("os.rename('value', 'old'); os.rename('old', 'value')", [("empty", 0, b""), ("replace", 0, b"56\n")]),
         ("t = threading.Thread(target=os.unlink, args=['value']); t.start(); t.join()", [("empty", 0, b"")]),
         ("os.symlink('/etc/passwd', 'new'); os.replace('new', 'value')", [("replace", 0, b"")]),
     ]
-    seen = []
+    expected = [access for _, accesses in steps for access in accesses]
     with trace(directory, "\n".join(statement for statement, _ in steps)) as tracer:
+        done = release_calls_until(
+            tracer, lambda done: sum(bool(each.operation) for each in done) >= len(expected), "all calls"
+        )
+    assert [(event.operation, event.start, event.text) for event in done if event.operation] == expected
+    assert not tracer.has_missed_change
 
-        def release_calls():
-            for event in tracer.read_events(0.01):
-                if isinstance(event, Arrived):
-                    tracer.release_call(event.call)
-                elif event.operation:
-                    seen.append((event.operation, event.start, event.text))
-            return len(seen) >= sum(len(expected) for _, expected in steps)
 
-        until(release_calls, "all calls are done")
-    assert seen == [access for _, expected in steps for access in expected]
+def release_calls_until(tracer, condition, description):
+    """Let every call go on until a condition holds for the list of those that are done, and return that list."""
+    done = []
+
+    def release_calls():
+        for event in tracer.read_events(0.01):
+            if isinstance(event, Arrived):
+                tracer.release_call(event.call)
+            else:
+                done.append(event)
+        return condition(done)
+
+    until(release_calls, description)
+    return done
+
+
+def inspect_node(directory, field):
+    """Return the ID or another field of node a's container."""
+    container = docker("ps", "--all", "--quiet", "--filter", f"name={directory.name}[-_]a[-_]").strip()
+    return docker("inspect", f"--format={{{{.{field}}}}}", container).strip()
+
+
+@pytest.mark.parametrize("init", [pytest.param(False, id="as process 1"), pytest.param(True, id="below an init")])
+def test_a_shell_script_is_traced_from_its_start_and_again_after_a_restart(make_project, init):
+    script = "echo x >> /data/value; test -e /tmp/crashed || { : > /tmp/crashed; exit 1; }"
+    directory = make_project("", settings={"command": ["sh", "-c", script], "init": init, "restart": "on-failure"})
+    compose = [*find_compose()[0], "--project-directory", directory, "--file", directory / "compose.yml"]
+    subprocess.run([*compose, "up", "--no-start"], check=True, capture_output=True)
+    with open_tracer(directory, precedes_nodes=True) as tracer:
+        docker("start", inspect_node(directory, "Id"))
+        done = release_calls_until(tracer, lambda done: len(done) == 2 or tracer.has_missed_change, "both writes are done")
+    assert [(event.operation, event.start) for event in done] == [("append", 3), ("append", 5)]
+
+
+@pytest.mark.parametrize(
+    ("statements", "code"),
+    [
+        pytest.param("import ctypes; ctypes.string_at(0)", "139", id="a null pointer"),
+        pytest.param("import ctypes; threading.Thread(target=ctypes.string_at, args=[0]).start()", "139", id="in a thread"),
+        pytest.param("import ctypes, faulthandler; faulthandler.enable(); ctypes.string_at(0)", "139", id="after a handler"),
+        pytest.param(
+            "import mmap; f = open('do', 'r+b'); m = mmap.mmap(f.fileno(), 1); f.truncate(0); m[0]", "135", id="SIGBUS"
+        ),
+    ],
+)
+def test_a_traced_process_1_dies_of_a_fault(make_project, statements, code):
+    directory = make_project(WAITING_NODE, settings={"init": False, "stop_signal": "SIGKILL"})
+    with trace(directory, statements) as tracer:
+        until(lambda: inspect_node(directory, "State.Status") == "exited", "the node has died")
+        assert tracer.read_events(0.01) == []
+        assert tracer.problem == ""
+    assert inspect_node(directory, "State.ExitCode") == code
+
+
+@pytest.mark.skipif(platform.machine() != "x86_64", reason="the tracer repeats a call only on x86-64")
+def test_only_a_signal_with_a_handler_interrupts_a_blocked_recv(make_project):
+    directory = make_project(RECEIVING_NODE, settings={"init": False, "stop_signal": "SIGKILL"})
+    log = directory / "data/errors"
+
+    def await_recv():
+        call = Path("/proc", inspect_node(directory, "State.Pid"), "syscall")
+        until(lambda: call.read_text("ascii").startswith(f"{CALL_OF_RECV} "), "the node waits in recv")
+
+    votesync(directory, "up", "--no-wait")
+    await_recv()
+    with open_tracer(directory) as tracer:
+        until(lambda: all(list_tracers(directory.name)), "both nodes are traced")
+        for command in ["pause"], ["unpause"], ["kill", "--signal=WINCH"], ["kill", "--signal=USR1"]:
+            docker(*command, inspect_node(directory, "Id"))
+        until(lambda: log.exists() and "True" in log.read_text("utf-8"), "the handler has run")
+        assert tracer.read_events(0.01) == []
+    await_recv()
+    assert log.read_text("utf-8") == "EINTR, handled: True\n"
+
+
+def test_a_change_without_a_traced_call_is_noticed(make_project):
+    directory = make_project(WAITING_NODE)
+    with trace(directory, "open('value', 'a').write('1')") as tracer:
+        release_calls_until(tracer, bool, "the write is done")
+        assert not tracer.has_missed_change
+        (directory / "data/value").write_text("2002", "utf-8")
+        release_calls_until(tracer, lambda _: tracer.has_missed_change, "the change is noticed")
 
 
 def test_the_tracer_gives_up_once_a_node_maps_the_file_for_writing(make_project):
