@@ -70,14 +70,6 @@ class Run(NamedTuple):
     note: str = ""
 
     @classmethod
-    def of_failed_start(cls, error: str, command: str) -> "Run":
-        """Return the result of a project that `up` could not build or start, so that `verify` has no run to check."""
-        answers = [{"question": each, "answer": "not tested", "evidence": "there was no run"} for each in QUESTIONS]
-        answers[0] |= {"answer": "no", "evidence": "the build or the start has failed"}
-        row = {"verdict": "FAIL", "reason": "failed-start", "sentence": f"FAIL: {answers[0]['evidence']}.", "answers": answers}
-        return cls(row, [error], command, error)
-
-    @classmethod
     def without_result(cls, error: Exception) -> "Run":
         return cls({"verdict": NOT_GRADED, "reason": "", "sentence": f"Not graded: {error}", "answers": []})
 
@@ -275,7 +267,10 @@ def record_last_lines(project: Project) -> None:
 def check_calm_run(project: Project, result: Path, options: argparse.Namespace) -> Run:
     """Run a project without faults, and keep its file. Raises: NotGraded, OSError."""
     if error := start_project(project):
-        return Run.of_failed_start(error, format_commands(project))
+        verify = project.run_votesync("verify --json")
+        if verify.returncode != FAILED:  # it has not seen that start, as of a service without a role
+            raise NotGraded(error)
+        return Run(read_result(verify), [error], format_commands(project), error)
     has_ended = await_run(project, options)
     words = add_messages("verify", options)
     verify = project.run_votesync(f"{words} --json")

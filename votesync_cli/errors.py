@@ -79,6 +79,10 @@ class EnvironmentFault(VotesyncError):
     exit_code = 4
 
 
+class BuildFailed(EnvironmentFault):
+    """An image cannot be built because of its Dockerfile, or of a step in it."""
+
+
 class TimedOut(VotesyncError):
     """Something did not happen in time."""
 

@@ -17,11 +17,14 @@ from votesync_cli.chaos.slow_plan import SLOW_KIND, draw_delays
 from votesync_cli.cluster.engines.context import compose_file_path, read_project
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import MessagesOption, parse_duration_option
+from votesync_cli.commands.typer_adapter import print_error
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.chaos import run_chaos
-from votesync_cli.operations.chaos_setup import DEFAULT_SECONDS, ChaosSettings
+from votesync_cli.operations.chaos_setup import DEFAULT_SECONDS, ChaosSettings, StartFailed
 from votesync_cli.result import CommandResult, PagePart, Table, plural
+from votesync_cli.verify.answers import Code, Finding, Question
+from votesync_cli.verify.conclusion import decide
 
 SeedOption = Annotated[int | None, typer.Option("--seed", metavar="N", help="Repeat the faults of an earlier run.")]
 LengthOption = Annotated[
@@ -82,7 +85,13 @@ def chaos(
         return _show_schedule(seed, for_, count, fault_kinds)
     is_terminal = sys.stdout.isatty() and not global_options.json
     settings = ChaosSettings(seed, for_, drain, fault_kinds, bool(kinds), nodes, is_terminal, _render_text, fresh, messages)
-    return run_chaos(global_options, settings)
+    try:
+        return run_chaos(global_options, settings)
+    except StartFailed as error:
+        print_error(error)
+        finding = Finding.of(Question.RUNS, Code.FAILED_START, "the project could not be built or started")
+        conclusion = decide([finding], [Question.RUNS])
+        return CommandResult(conclusion.page, [conclusion.to_json()], conclusion.result.exit_code)
 
 
 def _show_schedule(seed: int, seconds: float, nodes: int, kinds: Sequence[str]) -> CommandResult:

@@ -30,14 +30,16 @@ from votesync_cli.cluster.engines.node_status import no_links_error, query_node_
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.file_set import advise_on_putting_back
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.errors import CommandFailed, Interrupted, UsageError
+from votesync_cli.errors import BuildFailed, CheckFailed, CommandFailed, Interrupted, UsageError
 from votesync_cli.evidence.cluster_advice import explain_missing_majority
 from votesync_cli.evidence.reading.finders import find_project_evidence
+from votesync_cli.evidence.reading.missing_file import has_failed_start
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.runs.file_copies import has_all_of, keep_before_test, keep_during_test, report_old_file
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import ReplacementRefused
 from votesync_cli.operations.remove import remove_project
+from votesync_cli.operations.up.backend import StartWatcher
 from votesync_cli.operations.up.old_cluster import OldCluster
 from votesync_cli.operations.up.steps import start_cluster
 from votesync_cli.operations.verification import CheckOptions, check_run
@@ -53,6 +55,10 @@ from votesync_cli.verify.verdict import Report
 
 DEFAULT_SECONDS = 60.0
 _FRESH_HINT = "Add --fresh, which builds it and starts it over."
+
+
+class StartFailed(CheckFailed):
+    """The user's project could not be built or started for the test."""
 
 
 class ChaosSettings(NamedTuple):
@@ -159,7 +165,13 @@ def _start_first(
     stopping = cleanup.enter_context(contextlib.ExitStack())  # it ends after the test has let the nodes go
     command = f"chaos {settings.format_options()}{' --fresh' if settings.fresh else ''}"
     with treat_termination_as_interrupt(), advise_for(replace(get_project_flags(), in_place_of_up=command)):
-        start_cluster(options, {}, fresh=settings.fresh, watcher=begin_run if is_slow_test else contextlib.nullcontext, old=old)
+        watcher: StartWatcher = begin_run if is_slow_test else contextlib.nullcontext
+        try:
+            start_cluster(options, {}, fresh=settings.fresh, watcher=watcher, old=old)
+        except (BuildFailed, CommandFailed) as error:
+            if project.node_kind.is_built_in or not (isinstance(error, BuildFailed) or has_failed_start(project)):
+                raise
+            raise StartFailed(error.message, error.hint) from error
     return begun[0] if begun else None
 
 

@@ -109,11 +109,14 @@ def conclude_run(checked: CheckedRun, options: CheckOptions) -> Report:
     report, run_evidence, evidence = checked
     request = options.request
     verdict = merge_rules(run_evidence, report)
-    recalled = verdict if run_evidence.run or run_evidence.directory else _recall_last_run(run_evidence)
+    recalled = verdict if run_evidence.run or run_evidence.directory else run_evidence.read_verdict_of_services()
+    last = _find_last_run(run_evidence) if request.expected_messages or recalled.expected_messages else None
+    if not (last or recalled is verdict):  # the last run's number of messages holds only for the same file
+        recalled = replace(recalled, expected_messages=None)
     about_run = request._replace(is_about_run=True)
     whole = add_earlier_failures(report, verdict)
     shown = add_result(whole if request.is_about_run else report, run_evidence, evidence, request, recalled)
-    if request.expected_messages and (last := _find_last_run(run_evidence)):
+    if request.expected_messages and last:
         run_evidence = replace(run_evidence, run=last)  # its other displays have no other way to learn that number
         verdict = merge_rules(run_evidence, report)
         whole = add_earlier_failures(report, verdict)
@@ -140,14 +143,6 @@ def _find_last_run(run_evidence: RunEvidence) -> store.Run | None:
     run = run_evidence.file_history.checked_runs[-1]
     recorded = run.path / OUTPUT_FILE
     return run if recorded.is_file() and has_same_content(run_evidence.file, recorded) else None
-
-
-def _recall_last_run(run_evidence: RunEvidence) -> RunVerdict:
-    """Return the verdict of the last run of a project that is down. Its number of messages holds only for the same file."""
-    verdict = run_evidence.read_verdict_of_services()
-    if verdict.expected_messages and not _find_last_run(run_evidence):
-        return replace(verdict, expected_messages=None)
-    return verdict
 
 
 def _check_and_explain(run_evidence: RunEvidence, options: CheckOptions) -> tuple[Report, Evidence]:

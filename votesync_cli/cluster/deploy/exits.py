@@ -48,6 +48,7 @@ _WATCH_SECONDS = 0.5  # how long services are watched that cannot say that they 
 _POLL_SECONDS = 0.1
 _CAUSE_POLL_SECONDS = 0.5
 _READ_LINES = 5000  # at each end of a log
+_FAILURE_LABEL = "votesync: "  # the lines of services have a bar after their name
 
 
 class ServiceExited(CommandFailed):
@@ -215,6 +216,17 @@ def _describe_failures(failures: Sequence[Failure]) -> str:
             verb = "were" if group[2:] else "was"
             parts.append(f"So {verb if cause else 'did'} {name_services(group[1:])}.")
     return "\n".join(filter(None, [*parts, describe_doubt(failures)]))
+
+
+def format_failure(error: VotesyncError) -> str:
+    """Return the beginning of the log of a start that has failed through the project's own programs."""
+    return f"{_FAILURE_LABEL}{error.message}\n"
+
+
+def has_failure(log: Path) -> bool:
+    """Return whether the log of a rollback begins with `format_failure`. Raises: OSError."""
+    with log.open(encoding="utf-8", errors="replace") as file:
+        return file.read(len(_FAILURE_LABEL)) == _FAILURE_LABEL
 
 
 def save_output(engine: Engine, project: ComposeProject, names: Collection[str], more: Iterable[str]) -> Path | None:

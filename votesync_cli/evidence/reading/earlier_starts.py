@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from votesync_cli.cluster.deploy.edited_scripts import describe_edited_script
 from votesync_cli.evidence.reading.evidence import RunEvidence
-from votesync_cli.evidence.reading.missing_file import describe_rollback
+from votesync_cli.evidence.reading.missing_file import describe_rollback, has_failed_start
 from votesync_cli.evidence.runs.file_copies import describe_old_file
 from votesync_cli.evidence.runs.recorded_services import has_other_nodes
 from votesync_cli.evidence.runs.store import RUN_FILE
@@ -76,7 +76,7 @@ def describe_failed_start(run_evidence: RunEvidence) -> str:
     project = run_evidence.project
     if project is None or project.node_kind.is_built_in:
         return ""
-    if not run_evidence.is_growing and describe_rollback(project):
+    if not run_evidence.is_growing and has_failed_start(project):
         is_old = run_evidence.size and all(part.run and not part.is_edited for part in run_evidence.file_history.parts)
         origin = ", and the file is from an earlier start" if is_old else ""
         return f"The last start has failed and was rolled back{origin}. Fix the cause of that failure first."
@@ -96,6 +96,8 @@ def describe_untested_code(report: Report, run_evidence: RunEvidence) -> str:
         return ""
     if report.failed_start:
         return report.failed_start
+    if project and not (project.node_kind.is_built_in or run_evidence.is_growing) and describe_rollback(project):
+        return "The last start was rolled back."
     if project and (edit_note := describe_edited_script(project, run_evidence.services)):
         return edit_note
     if any(not start.keeps_nodes for start in starts):

@@ -10,6 +10,7 @@ from pathlib import Path
 from node_runtime.file_system import file_size
 from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.advice import format_command, format_command_line, quote_word
+from votesync_cli.cluster.deploy.exits import has_failure
 from votesync_cli.cluster.project.declared_file import advise_on_shell_value
 from votesync_cli.cluster.project.file_advice import advise_on_declaring, advise_on_naming, list_shared_files
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
@@ -69,9 +70,15 @@ def advise_on_writing(project: ComposeProject) -> str:
 
 
 def describe_rollback(project: ComposeProject) -> str:
-    """Return where the output of the services is, if `up` has rolled them back and no run has followed. Otherwise ""."""
+    """Return where the log of a start is, if `up` has rolled it back and no run has followed. Otherwise ""."""
     path = _find_rollback_log(project)
-    return f"A start was rolled back. What the services printed is in {shorten_path(path)}" if path else ""
+    return f"A start was rolled back. Its log is {shorten_path(path)}" if path else ""
+
+
+def has_failed_start(project: ComposeProject) -> bool:
+    """Return whether the project's own programs were the cause of that rollback, and not Ctrl-C or this machine."""
+    path = _find_rollback_log(project)
+    return path is not None and has_failure(path)
 
 
 def _find_rollback_log(project: ComposeProject) -> Path | None:

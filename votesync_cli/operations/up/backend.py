@@ -10,13 +10,16 @@ from typing import Any
 
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.deploy.client_groups import announce_client_group
+from votesync_cli.cluster.deploy.exits import format_failure
 from votesync_cli.cluster.deploy.monitor import StartMonitor
 from votesync_cli.cluster.deploy.plan import Operation, order_start
 from votesync_cli.cluster.deploy.stopping import stop_all
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, ServiceState
 from votesync_cli.cluster.engines.cluster_id import record_cluster_id
+from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.errors import BuildFailed, VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.progress import print_note
 
@@ -42,21 +45,25 @@ class UpOptions:
 
 @contextmanager
 def record_failed_update(project: ComposeProject) -> Iterator[None]:
-    """Record in the last run whether this block, which builds the user's code, fails. The file is then that run's."""
-    has_failed = True
+    """Record whether this block, which builds the user's code, fails. The file is then older than that code."""
     try:
         yield
-        has_failed = False
-    finally:
-        record_update(project, has_failed=has_failed)
+    except VotesyncError as error:
+        record_update(project, error)
+        raise
+    record_update(project, None)
 
 
-def record_update(project: ComposeProject, *, has_failed: bool) -> None:
-    """Record in the last run whether a start of the user's nodes has failed before any new code ran."""
+def record_update(project: ComposeProject, error: VotesyncError | None) -> None:
+    """Record whether a start of the user's nodes has failed before any new code ran: in the last run, if there is one."""
+    if project.node_kind.is_built_in:
+        return
     with store.warn_on_failure("the result of the build is not recorded"):
-        runs = [] if project.node_kind.is_built_in else store.project_runs(project)
-        if runs and runs[-1].has_failed_update != has_failed:
-            store.write_run(replace(runs[-1], has_failed_update=has_failed))
+        runs = store.project_runs(project)
+        if runs and runs[-1].has_failed_update != bool(error):
+            store.write_run(replace(runs[-1], has_failed_update=bool(error)))
+        elif not runs and isinstance(error, BuildFailed):
+            write_file(project.paths.locate_rollback_log(project.name), format_failure(error))
 
 
 class Backend(ABC):

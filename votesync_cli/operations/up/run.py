@@ -6,10 +6,11 @@ import contextlib
 import time
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from itertools import chain
 
 from votesync_cli.advice import format_command, get_project_flags
 from votesync_cli.cluster.deploy.compose_choice import choose_compose
-from votesync_cli.cluster.deploy.exits import save_output
+from votesync_cli.cluster.deploy.exits import format_failure, save_output
 from votesync_cli.cluster.deploy.monitor import StartMonitor
 from votesync_cli.cluster.deploy.plan import Operation, group_operations, plan_rollback
 from votesync_cli.cluster.engines import selection
@@ -18,7 +19,7 @@ from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.debug_log import suppress_and_log
-from votesync_cli.errors import Interrupted, VotesyncError
+from votesync_cli.errors import CommandFailed, Interrupted, TimedOut, VotesyncError
 from votesync_cli.operations.draft import ComposeDraft
 from votesync_cli.operations.file_watch import FileWatch
 from votesync_cli.operations.saving import save_draft
@@ -105,12 +106,12 @@ class UpRun:
         """Return a context that rolls back after an error or Ctrl-C, if that is wanted and still possible."""
         try:
             yield
-        except VotesyncError:
+        except VotesyncError as error:
             if self._options.rollback and not self.backend.can_roll_back:
                 print_progress(
                     f"Nothing is rolled back: the cluster has begun to change. To continue, run {format_command('up')}."
                 )
-            self._undo()
+            self._undo(error)
             raise
         except KeyboardInterrupt:
             if not self.backend.has_claimed_engine:  # there is nothing to say about the services
@@ -145,12 +146,12 @@ class UpRun:
             return "the old data stays aside"
         return "the old data is in its place" if self._old.is_removed else "the changes were rolled back"
 
-    def _undo(self) -> None:
+    def _undo(self, error: VotesyncError | None = None) -> None:
         """Undo this run, if that is wanted and still possible. Raises: Interrupted after a second Ctrl-C."""
         if not (self._options.rollback and self.backend.can_roll_back):
             return
         try:
-            self._roll_back()
+            self._roll_back(error)
             if not self.backend.before:
                 selection.undo_engine_record(self._project)
                 if not self._engine.hosts:
@@ -160,7 +161,7 @@ class UpRun:
                 "Interrupted again: some services are left.", f"Run {format_command('down')} to remove them."
             ) from None
 
-    def _roll_back(self) -> None:
+    def _roll_back(self, error: VotesyncError | None) -> None:
         """Undo the steps in reverse order, and then the files, if the services are as before. A new network is removed too."""
         backend = self.backend
         done: list[Operation] = []
@@ -169,7 +170,9 @@ class UpRun:
         log = None
         if steps:
             removed = [step.service for step in steps if step.kind == "remove"]
-            log = save_output(self._engine, self._project, removed, backend.read_job_output())
+            # The log is the only record of this start, so it also has to exist if a service has failed without a word.
+            cause = [format_failure(error)] if isinstance(error, CommandFailed | TimedOut) else []
+            log = save_output(self._engine, self._project, removed, chain(cause, backend.read_job_output()))
             option = " (--no-rollback keeps them)" if get_project_flags().is_up else ""
             print_progress(f"Rolling back {plural(len(steps), 'service')}{option}")
         for group in group_operations(steps):

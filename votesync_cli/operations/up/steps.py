@@ -87,8 +87,8 @@ def start_cluster(
     with open_engine(global_options, draft.project) as engine, selection.project_lock(draft.project):
         try:
             engine.check_start(draft.project, needs_hashes=not fresh)
-        except UsageError:
-            record_update(draft.project, has_failed=True)
+        except UsageError as error:
+            record_update(draft.project, error)
             raise
         with explain_kept_settings(draft), _describe_remains(old):
             if fresh:

@@ -14,7 +14,8 @@ from tests.support.memory_engine import MemoryContainers
 from tests.support.printing_nodes import NODE, ROUNDS, TRACEBACK, start_project
 from tests.support.stored_verdicts import store_failure, store_observations
 from tests.support.verify_builders import blocks, file_of
-from votesync_cli.errors import CommandFailed, UsageError
+from votesync_cli.cluster.engines.base import ServiceState
+from votesync_cli.errors import BuildFailed, CommandFailed, UsageError
 from votesync_cli.evidence.reading import networks
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.runs.starts import Start
@@ -55,11 +56,11 @@ def record_start(lab, **fields):
     recorder.record_starts(lab.project, [replace(Start.at(file, size), **fields)], has_emptied_file=False)
 
 
-def roll_back(lab):
+def roll_back(lab, text="votesync: node0 exited.\n"):
     """End the run, and leave what a later start leaves if it fails."""
     lab.remove_all()
     log = lab.project.paths.locate_rollback_log(lab.project.name)
-    log.touch()
+    log.write_text(text, "utf-8")
     os.utime(log, (time.time() + 60,) * 2)
 
 
@@ -333,6 +334,12 @@ def test_a_start_that_was_rolled_back_fails_whatever_the_old_file_has(lab, conte
         assert f"is from an earlier start. Fix the cause of that failure first. {ADVICE}" in said
 
 
+def test_a_start_that_was_interrupted_proves_nothing(lab):
+    lab.project.output.write_bytes(GOOD)
+    roll_back(lab, "node0 | listening\n")
+    assert show(lab, code=3).count("INCONCLUSIVE: the last start was rolled back") == 1
+
+
 def test_after_a_rollback_wait_says_the_same_as_verify(lab):
     roll_back(lab)
     assert "The last start has failed and was rolled back." in lab.run("wait", code=1)
@@ -404,6 +411,50 @@ def test_after_a_failed_build_nothing_is_tested_until_one_succeeds(lab, command,
     assert "The last start failed" in show(lab, "wait", code=None)
     lab.run(*command.split())
     assert "failure" not in show(lab, code=None)
+
+
+@pytest.fixture
+def new_lab(tmp_path, monkeypatch):
+    """A project that has never been started."""
+    engine = start_project(tmp_path, monkeypatch, COMPOSE)
+    engine.services.clear()
+    return engine
+
+
+def let_build_raise(lab, error):
+    def fail(*_, **__):
+        raise error
+
+    lab.containers = MemoryContainers(lab)
+    lab.prepare = lab.containers.prepare_images = lab.containers.prepare_next_cluster = fail
+
+
+@pytest.mark.parametrize("command", ["up", "up --fresh"])
+def test_a_failed_first_build_is_a_fail(new_lab, command):
+    let_build_raise(new_lab, BuildFailed("The build has failed.", "Fix it."))
+    new_lab.run(*command.split(), code=4)
+    assert read_totals(new_lab, 1)["reason"] == "failed-start"
+    assert "The build has failed." in new_lab.project.paths.locate_rollback_log(new_lab.project.name).read_text("utf-8")
+
+
+def test_chaos_fails_if_it_cannot_build_the_project(new_lab):
+    let_build_raise(new_lab, BuildFailed("The build has failed.", "Fix it."))
+    done = votesync(new_lab.project.directory, "chaos", "--kinds", "pause", "--fresh", "--json", code=1, quotes_errors=True)
+    assert json.loads(done.stdout)["reason"] == "failed-start"
+    assert "The build has failed." in done.stderr
+
+
+def test_a_first_start_that_ends_without_a_word_is_a_fail(new_lab):
+    new_lab.after_create = lambda service: ServiceState(service.name, service.role, service.id, "exited", exit_code=1)
+    new_lab.run("up", code=1)
+    assert read_totals(new_lab, 1)["reason"] == "failed-start"
+
+
+def test_an_interrupted_build_is_no_fail(lab):
+    lab.project.output.write_bytes(GOOD)
+    let_build_raise(lab, KeyboardInterrupt())
+    lab.run("up", code=130)
+    assert read_totals(lab, 0)["reason"] == "passed"
 
 
 def test_a_stored_failure_fails_the_run_but_is_only_mentioned_for_the_file(lab):

@@ -37,6 +37,12 @@ def slow_run(*findings):
     return build_run(findings, NEEDS_ONE_WRITER, "votesync chaos")
 
 
+def failed_start(error):
+    return calm_run(Finding.of(Question.RUNS, Code.FAILED_START, "it failed"))._replace(
+        details=[error], command="votesync up --fresh"
+    )
+
+
 def write_feedback(directory, calm, slow=None):
     """Return the cells of the table, and the text of feedback.txt."""
     cells = SCRIPT["write_feedback"](directory, calm, slow)
@@ -118,14 +124,14 @@ def test_the_table_has_the_result_that_verify_has_printed(tmp_path):
 def test_the_feedback_has_the_output_of_a_failed_build_as_text(tmp_path):
     stderr = "Step 2/2: RUN make\n  build | \x1b[31merror\x1b[0m: no `;`\x1b[2J\nvotesync: The build failed.\nSee above.\n"
     error = SCRIPT["quote_error"](subprocess.CompletedProcess([], 4, "", stderr))
-    cells, feedback = write_feedback(tmp_path, Run.of_failed_start(error, "votesync up --fresh"))
+    cells, feedback = write_feedback(tmp_path, failed_start(error))
     assert (cells["outcome"], cells["reason"], cells["keeps_running"]) == ("FAIL", "failed-start", "no")
     assert "  build | error: no `;`\\x1b[2J\nThe build failed.\nSee above.\n" in feedback
 
 
 def test_a_long_error_keeps_its_beginning_and_its_end(tmp_path):
     error = "\n".join(["The build has failed.", *["step " * 50] * 40, "No such package."])
-    lines = write_feedback(tmp_path, Run.of_failed_start(error, "votesync up --fresh"))[1].splitlines()
+    lines = write_feedback(tmp_path, failed_start(error))[1].splitlines()
     assert len(lines) == 52
     assert {"The build has failed.", "No such package.", "  votesync up --fresh"} <= set(lines)
 

@@ -13,7 +13,7 @@ from votesync_cli.cluster.engines.docker.images.tags import read_base_image
 from votesync_cli.cluster.engines.docker.sdk_errors import WITHOUT_DOCKER_HINT, known_error
 from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, print_last_lines
 from votesync_cli.cluster.project.services import Build
-from votesync_cli.errors import EnvironmentFault, VotesyncError
+from votesync_cli.errors import BuildFailed, EnvironmentFault, VotesyncError
 
 BASE_IMAGE_HINT = (
     "Name an image on this machine with Python 3.11 or newer, with `up --base-image NAME` or VOTESYNC_BASE_IMAGE"
@@ -121,15 +121,15 @@ def explain_failed_build(error: str, step: BuildStep | None, name: str, build: B
         hint = f"Check the engine (docker info) and its log, {WITHOUT_DOCKER_HINT}."
     if step is None:
         if _PARSE_ERROR.search(reason):
-            hint = f"Fix {build.dockerfile_path}."
+            return BuildFailed(f"Docker could not build the image: {reason}.", f"Fix {build.dockerfile_path}.")
         return EnvironmentFault(f"Docker could not build the image: {reason}.", hint)
     if missing := _explain_missing_file(reason, step, build):
         reason, hint = missing
     return _fail_at(step, reason, hint)
 
 
-def _fail_at(step: BuildStep, reason: str, hint: str) -> EnvironmentFault:
-    return EnvironmentFault(f"The build of the image failed at `{step.short_instruction}`: {reason}.", hint)
+def _fail_at(step: BuildStep, reason: str, hint: str) -> BuildFailed:
+    return BuildFailed(f"The build of the image failed at `{step.short_instruction}`: {reason}.", hint)
 
 
 def _explain_unsuitable_base(reason: str, step: BuildStep, build: Build) -> EnvironmentFault | None:
