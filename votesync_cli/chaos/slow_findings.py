@@ -5,19 +5,22 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from votesync_cli.chaos.accesses import QUOTED_BYTES, AccessHistory, Done, Update
+from votesync_cli.chaos.accesses import AccessHistory, Done, Update
+from votesync_cli.chaos.lost_updates import Loss
 from votesync_cli.chaos.results import FaultRecord
 from votesync_cli.chaos.slow_machine import TwoWriters
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.escapes import escape_codes
 from votesync_cli.result import plural
-from votesync_cli.verify.findings import join_names, printable_text
+from votesync_cli.verify.findings import printable_text
 
 _AFTERMATH_S = 1.0  # after a delay, in which the nodes catch up
 _LONG_DELAY_S = 1.0
 _SHORTEST_DELAY_S = 0.01
 _LOG_DELAY_S = 0.005
 _QUOTED_LINES = 3  # that each of the two nodes has printed
+_QUOTED_BYTES = 80
+_DECIDING_STEP = "To decide, let each node read the file within its turn, just before it writes"
 _HELD = "is about to write, and is HELD by the test"
 _VERBS = {"read": "reads", "write": "writes", "append": "appends", "replace": "replaces the file"}
 _PHRASES = {"empty": "empties the file", "resize": "changes the size of the file", "open": "has written, and closed the file"}
@@ -33,7 +36,7 @@ class _Step(NamedTuple):
 def list_involved_nodes(finding: TwoWriters | Update) -> tuple[str, str]:
     """Return the two nodes of a finding."""
     if isinstance(finding, Update):
-        return finding.write.node, finding.latest.node
+        return finding.write.node, (finding.unread or finding.write).node
     return finding.first.node, finding.second.node
 
 
@@ -42,7 +45,7 @@ def describe_finding(finding: TwoWriters | Update, names: Mapping[str, str], del
     first, second = (names.get(node, node) for node in list_involved_nodes(finding))
     if isinstance(finding, Update):
         steps = f"{first} read the file, then {second} wrote it, and {first} overwrote that without reading it again"
-        return f"an update seems lost: {steps}"
+        return f"an update is lost: {steps}"
     seconds = max(_SHORTEST_DELAY_S, finding.second.at - finding.first.at)
     arrival = f"{second} {'opened the file for writing' if finding.second.operation == 'open' else 'came to write'} too"
     text = f"while a write of {first} was delayed by {seconds:.2f} s, {arrival}"
@@ -62,11 +65,13 @@ def list_last_steps(
     nodes = list_involved_nodes(finding)
     if isinstance(finding, Update):
         found_at = finding.write.at
-        accesses = [finding.read, finding.latest, finding.write]
+        offset = _find_difference(finding)
+        accesses = [each for each in (finding.read or finding.own_previous, finding.unread, finding.write) if each]
         steps = [_Step(write.at, write.node, _HELD) for write in finding.held if write.node in nodes]
     else:
         found_at = finding.second.at
-        accesses = [access for node in nodes for access in history.recent[node]]
+        offset = None
+        accesses = [*history.recent[finding.first.program], *history.recent[finding.second.program]]
         steps = [_Step(finding.first.at, finding.first.node, _HELD)]
         steps.append(_Step(found_at, finding.second.node, "comes to write too"))
     for node in nodes:
@@ -76,7 +81,7 @@ def list_last_steps(
         steps += [
             _Step(at, node, f"prints: {printable_text(text.encode())}", is_printed=True) for at, text in lines[-_QUOTED_LINES:]
         ]
-    steps += [_Step(access.at, access.node, _describe_access(access)) for access in accesses]
+    steps += [_Step(access.at, access.node, _describe_access(access, offset)) for access in accesses]
     steps.sort(key=lambda step: (step.at, not step.is_printed))
     began = next(step.at for step in steps if step.at)  # an engine may not know when a line was printed
     return [(f"{max(0.0, step.at - began):.3f} s  {names.get(step.node, step.node)}", step.text) for step in steps]
@@ -87,28 +92,44 @@ def _correct_print_time(at: float, arrivals: Iterable[float]) -> float:
     return next((arrival for arrival in arrivals if arrival < at < arrival + _LOG_DELAY_S), at)
 
 
-def describe_blind_writes(history: AccessHistory, names: Mapping[str, str]) -> str:
-    """Return sentences on the writes that have replaced an unread one, although no lost update was shown."""
-    nodes = join_names(sorted(names.get(node, node) for node in history.blind_writes))
-    text = (
-        f"But {nodes} overwrote another node's write without reading it first ({plural(history.blind_writes.total(), 'time')})"
-    )
-    if update := next((each for each in reversed(history.updates) if each.latest is not each.read), None):
-        reader, other = (names.get(node, node) for node in list_involved_nodes(update))
-        text += f'. For example, {reader} read "{_quote(update.read)}", {other} wrote "{_quote(update.latest)}"'
-        text += f', and {reader} then wrote "{_quote(update.write)}"'
-    doubt = "The test cannot tell whether updates were lost. They were, if a node computes what it writes from an old value"
-    return f"{text}. {doubt}."
+def describe_doubt(loss: Loss, names: Mapping[str, str]) -> str:
+    """Return a clause on an overwrite that may have lost an update, with what it has removed and the step that decides."""
+    update = loss.update
+    writer, other = (names.get(node, node) for node in list_involved_nodes(update))
+    offset = _find_difference(update)
+    before, after = (_quote_file(each, offset) for each in (update.replaced or update.write, update.write))
+    text = f"an update may be lost: {writer} overwrote a write of {other} that it had not read"
+    change = f'replaced "{before}" with "{after}"' if before != after else f'wrote "{after}" again'
+    return f"{text}, and {change}. The test saw {plural(loss.count, 'such overwrite')}. {_DECIDING_STEP}"
 
 
-def _quote(access: Done) -> str:
-    return printable_text(access.text.strip()) + ("…" if len(access.text) >= QUOTED_BYTES else "")
+def _find_difference(update: Update) -> int:
+    """Return the offset from which to quote the file, so that it shows what an update has removed, or else had not read."""
+    replaced = update.replaced.file_text if update.replaced else b""
+    others = (each.file_text for each in (update.write, update.read) if each and each.file_text != replaced)
+    other = next(others, b"")
+    shortest = min(len(replaced), len(other))
+    common = next((index for index in range(shortest) if replaced[index] != other[index]), shortest)
+    return 0 if common < _QUOTED_BYTES // 2 else common - _QUOTED_BYTES // 4
 
 
-def _describe_access(access: Done) -> str:
-    if access.operation in _PHRASES:
+def _quote_file(access: Done, offset: int) -> str:
+    """Return a part of the file after a call. The size stands for the part that the test has not compared."""
+    size = f" ({plural(access.file_size, 'byte')})" if access.file_size > len(access.file_text) else ""
+    return f"{'…' if offset else ''}{_quote(access.file_text[offset:])}{size}"
+
+
+def _quote(text: bytes) -> str:
+    return printable_text(text[:_QUOTED_BYTES].strip()) + ("…" if len(text) > _QUOTED_BYTES else "")
+
+
+def _describe_access(access: Done, offset: int | None) -> str:
+    """Return what a call has done. With an `offset`, quote the file from there on, in place of the call's own text."""
+    if access.operation in _PHRASES and (offset is None or not access.file_size):
         return _PHRASES[access.operation]
-    verb = _VERBS[str(access.operation)]
+    verb = _VERBS.get(str(access.operation), "writes")
+    if offset is not None and access.file_size:
+        return f"{'writes' if verb == 'appends' else verb}: {_quote_file(access, offset)}"
     if access.size == 0:
         return f"{verb} nothing"
-    return f"{verb}: {_quote(access)}" if access.text else verb
+    return f"{verb}: {_quote(access.text)}" if access.text else verb

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from votesync_cli.chaos.lease import Lease, shows_one_waiter
 from votesync_cli.chaos.results import FaultRecord
-from votesync_cli.chaos.slow_findings import describe_blind_writes
+from votesync_cli.chaos.slow_findings import describe_doubt
 from votesync_cli.chaos.slow_machine import SlowTest
 from votesync_cli.chaos.tracer import Tracer
 from votesync_cli.cluster.project.dependencies import DependencyGraph
@@ -58,8 +58,8 @@ def list_gaps(coverage: Coverage, project: ComposeProject, delays: Sequence[Faul
         yield f"{'Later writes' if tested else 'Writes'} were not tested. {_explain_untested_writes(coverage, project)}"
     elif not has_finding:
         yield from _list_untested_writers(coverage, project, ending)
-        if coverage.test.history.blind_writes:
-            yield describe_blind_writes(coverage.test.history, coverage.names)
+        if coverage.test.doubt:
+            yield f"But {describe_doubt(coverage.test.doubt, coverage.names)}."
         if lease and not project.node_kind.is_built_in:
             yield _LEASE_LIMITS
     if lease and coverage.tracer and coverage.tracer.problem not in ("", lease.problem):

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
 from votesync_cli.chaos.accesses import TURN_GAP_S, AccessHistory, Arrived, Done, Update
-from votesync_cli.chaos.lost_updates import find_lost_update
+from votesync_cli.chaos.lost_updates import Loss, judge_updates
 from votesync_cli.chaos.slow_plan import SlowPlan, Write
 from votesync_cli.chaos.turns import TurnCounter
 from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS
@@ -102,6 +102,7 @@ class SlowTest:
         self.turns = self.turn_counter.counts
         self.tested = Counter[str]()
         self.finding: TwoWriters | Update | None = None  # a lost update is found only at the end, from all updates
+        self.doubt: Loss | None = None
         self.is_over = False
         self._nodes = nodes
         self._seconds = seconds
@@ -131,7 +132,7 @@ class SlowTest:
         if isinstance(event, Progress):
             actions = list(self._handle_progress(event))
             if self.is_over and not self.finding:
-                self.finding = find_lost_update(self.history.updates)
+                self._judge_updates()
             return actions
         if isinstance(event, Done):
             return list(self._handle_result(event))
@@ -161,13 +162,22 @@ class SlowTest:
             return self._count_quiet_seconds() > STALL_SECONDS
         return self._count_quiet_seconds() > IDLE_SECONDS and self._progress.changed_at is not None
 
+    def _judge_updates(self) -> None:
+        """Apply the rule for a rewritten file. A node that ran before the test may have read the file then."""
+        history = self.history
+        loss = judge_updates(history.updates, history.readers if self.plan.starts_nodes else history.overwriters)
+        if loss and loss.is_proven:
+            self.finding = loss.update
+        else:
+            self.doubt = loss
+
     def _handle_read(self, read: Arrived) -> Iterator[Action]:
         """Let some reads wait for another node's write, to see whether the reader's next write follows from what it reads."""
-        if not self._delay and self._held_reads < _HELD_READS and self.history.may_be_within_turn(read.node):
+        if not self._delay and self._held_reads < _HELD_READS and self.history.may_be_within_turn(read):
             self._held_reads += 1
             yield self._begin_delay(BeginDelay("read", read.node, _READ_S))
             return
-        if self._delay and self._delay.kind == "write" and self.history.blind_writes[read.node]:
+        if self._delay and self._delay.kind == "write" and read.program in self.history.overwriters:
             self._suspect_reads += 1
             if self._suspect_reads % 2:  # the others still show outdated values, and two nodes within their turns
                 self._release_at[read.call] = self._delay.until + _READ_MARGIN_S

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from importlib.resources import files
 from typing import Any
 
-from votesync_cli.chaos.accesses import QUOTED_BYTES, Arrived, Done
+from votesync_cli.chaos.accesses import COMPARED_BYTES, Arrived, Done
 from votesync_cli.cluster.engines.base import Containers
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.debug_log import suppress_and_log
@@ -51,7 +51,7 @@ class Tracer:
         self._cleanup.callback(self._end_program)
         if not self._read_lines(_START_TIMEOUT_S):
             self.give_up("the tracer has not answered")
-        self._send_request(sends=[seed, _DELAYED_SHARE, _LONGEST_SEND_DELAY_S], quoted_bytes=QUOTED_BYTES)
+        self._send_request(sends=[seed, _DELAYED_SHARE, _LONGEST_SEND_DELAY_S], quoted_bytes=COMPARED_BYTES)
 
     def follow_containers(self, names: Mapping[str, str]) -> None:
         """Trace the containers with these IDs, now or once they start. Events have their names."""

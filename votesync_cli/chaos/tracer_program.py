@@ -248,8 +248,8 @@ class Tracer:
         self._calls: dict[int, dict[str, Any]] = {}  # by thread
         self._stopped_until: dict[int, float] = {}  # by thread
         self._numbers = itertools.count(1)
-        self._readers: set[str] = set()  # that have read since the last change, so that another read says nothing new
-        self._openers: set[str] = set()  # whose `open` was stopped in place of their next read
+        self._readers: set[int] = set()  # the trees that have read since the last change, so that another read says nothing new
+        self._openers: set[int] = set()  # those whose `open` was stopped in place of their next read
         self._quoted_bytes = 0
         self._delays_after_send: dict[int, float] = {}  # in seconds, by thread
         self._next_send_delay: dict[str, float] = {}  # the earliest time, by container
@@ -331,6 +331,15 @@ class Tracer:
             return next((name for key, name in self._containers.items() if key in groups and f"conmon-{key}" not in groups), "")
         return ""
 
+    def _find_tree(self, thread: int) -> int:
+        """Return a thread's oldest ancestor in its container. That of a health check or a `docker exec` is not the node's."""
+        tree = ancestor = thread
+        with contextlib.suppress(OSError):  # an ancestor has just exited
+            while self._find_container(ancestor) == self._names[thread] != "":
+                status = Path(f"/proc/{ancestor}/status").read_bytes()
+                tree, ancestor = (int(status.partition(row)[2].split()[0]) for row in (b"\nTgid:", b"\nPPid:"))
+        return tree
+
     def _scan_processes(self, now: float) -> None:
         """Attach to the project's processes. Reading the group of every old process takes too long to do it each time."""
         first_seen = now if self._strangers else 0.0
@@ -406,7 +415,7 @@ class Tracer:
         access = None
         with contextlib.suppress(OSError):  # a wrong descriptor or address, with which the call fails too
             access = classify_call(thread, name, arguments, self._file)
-        if not access or self._is_ending or (access[0] in ("read", "open to read") and node in self._readers):
+        if not access or self._is_ending:
             return 0.0
         operation, start = access
         if operation == "send":
@@ -414,13 +423,16 @@ class Tracer:
         if operation == "map":
             send_line(error=f"{node} writes the file through mmap, which needs no further system call")
             return _LONGEST_STOP_S
-        call = {"call": next(self._numbers), "node": node, "operation": operation}
+        tree = self._find_tree(thread)
+        if operation in ("read", "open to read") and tree in self._readers:
+            return 0.0
+        call = {"call": next(self._numbers), "node": node, "operation": operation, "tree": tree}
         self._calls[thread] = call | {"start": start, "inode": self._find_inode()}
-        if operation == "read" and node in self._openers:
-            self._openers.remove(node)
+        if operation == "read" and tree in self._openers:
+            self._openers.remove(tree)
             return 0.0
         if operation == "open to read":  # a read that is held later would miss a file that has been renamed onto this one
-            self._openers.add(node)
+            self._openers.add(tree)
             call["operation"] = "read"
         send_line(event="arrived", at=time.time(), **call)
         return _LONGEST_STOP_S
@@ -458,7 +470,7 @@ class Tracer:
         if result < 0 or has_no_text or operation == "open to read":
             send_line(event="done", at=time.time(), **call | {"operation": None})
             return
-        self._readers = self._readers | {call["node"]} if operation == "read" else set()
+        self._readers = self._readers | {call["tree"]} if operation == "read" else set()
         with contextlib.suppress(OSError):  # the call may have removed the file
             file_size = self._file.lstat().st_size
             if operation == "append":

@@ -61,13 +61,6 @@ def test_a_gap_has_its_reason(writers, options, words):
     assert words in describe(writers, **options)[1]
 
 
-def test_a_pass_names_the_nodes_that_have_overwritten_what_they_had_not_read():
-    coverage, _ = describe("ab")
-    coverage.test.history.blind_writes.update("aab")
-    (gap,) = list_gaps(coverage, PROJECT, (), "finished")
-    assert gap.startswith("But a, b overwrote another node's write without reading it first (3 times).")
-
-
 @pytest.mark.parametrize(
     ("writers", "jobs", "tested"),
     [

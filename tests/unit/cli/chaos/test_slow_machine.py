@@ -7,9 +7,9 @@ from random import Random
 import pytest
 
 from votesync_cli.chaos.accesses import Arrived, Done, Update
-from votesync_cli.chaos.lost_updates import find_lost_update
+from votesync_cli.chaos.lost_updates import judge_updates
 from votesync_cli.chaos.results import FaultRecord
-from votesync_cli.chaos.slow_findings import describe_blind_writes, describe_finding, list_last_steps
+from votesync_cli.chaos.slow_findings import describe_finding, list_last_steps
 from votesync_cli.chaos.slow_machine import BeginDelay, EndDelay, Progress, Release, SlowTest, TwoWriters
 from votesync_cli.chaos.slow_plan import SlowPlan, draw_delays
 from votesync_cli.cluster.engines.base import LogLine
@@ -66,7 +66,8 @@ class Transcript:
             for step in turn.split(";"):
                 node, operation, text, start, *_ = *step.split(), "", ""
                 self.finish(self.arrive(node, operation)[0], text, int(start or 0))
-        return self.test.finding or find_lost_update(self.test.history.updates)
+        loss = judge_updates(self.test.history.updates, self.test.history.readers)
+        return self.test.finding or (loss.update if loss and loss.is_proven else None)
 
 
 def test_a_write_is_held_and_then_released():
@@ -305,22 +306,36 @@ SCHEDULES = [
 def test_nodes_lose_updates_if_they_compute_from_a_read_before_their_turn(first, compute, schedule):
     lost = run_program(compute, reads_early=True, first=first, **schedule).finding
     assert isinstance(lost, Update)
-    assert lost.latest.text != lost.read.text
+    assert lost.unread.text != lost.read.text
     assert run_program(compute, reads_early=False, first=first, **schedule).finding is None
 
 
 @pytest.mark.parametrize("schedule", SCHEDULES)
 @pytest.mark.parametrize(("first", "compute"), DISPLAYED.values(), ids=DISPLAYED)
-def test_nodes_that_only_display_the_file_before_their_turn_pass(first, compute, schedule):
+def test_nodes_that_only_display_the_file_before_their_turn_never_fail(first, compute, schedule):
     for lock_order in None, Random(1):
         assert run_program(compute, reads_early=True, first=first, lock_order=lock_order, **schedule).finding is None
 
 
-def test_a_pass_shows_an_overwritten_value_if_the_amounts_differ_from_turn_to_turn():
+def test_a_doubt_remains_if_the_amounts_differ_from_turn_to_turn():
     test = run_program(lambda node, turn, seen, *_: str(int(seen) + turn * turn + node), reads_early=True, nodes="ab", turns=2)
     assert test.finding is None
-    example = 'For example, north read "100", b wrote "101", and north then wrote "101". The test cannot tell whether updates'
-    assert example in describe_blind_writes(test.history, {"a": "north"})
+    assert test.doubt.update.unread
+
+
+@pytest.mark.parametrize("schedule", SCHEDULES)
+def test_nodes_pass_if_they_display_the_file_and_get_its_value_with_a_token(schedule):
+    first, compute = DISPLAYED["a value that comes with a token"]
+    test = run_program(compute, reads_early=True, first=first, **schedule)
+    assert (test.finding, test.doubt) == (None, None)
+
+
+@pytest.mark.parametrize("starts_nodes", [True, False])
+def test_nodes_that_ran_before_the_test_may_have_read_the_file_then(starts_nodes):
+    run = Transcript(starts_nodes=starts_nodes)
+    run.play("a replace 10 | b replace 10 | a replace 20 | b replace 20 | a replace 30")
+    run.wait(600)
+    assert bool(run.test.doubt) is not starts_nodes
 
 
 WARM_UP = "a read 0; a empty; a write 1 | b read 1; b empty; b write 2 | a read 2; a write 3 | a read 3; a write 4 | "
@@ -361,23 +376,8 @@ def test_a_node_that_overwrites_what_it_has_not_read_loses_an_update(script):
 
 
 @pytest.mark.parametrize("script", CORRECT.values(), ids=CORRECT)
-def test_correct_programs_that_come_close_to_a_lost_update_pass(script):
+def test_correct_programs_that_come_close_to_a_lost_update_never_fail(script):
     assert Transcript().play(script) is None
-
-
-@pytest.mark.parametrize(
-    ("script", "counts"),
-    [
-        pytest.param(WARM_UP + "b empty; b write 9 | a write 8", {"a": 1, "b": 1}, id="each node keeps its own copy"),
-        pytest.param(WARM_UP + "a read 4; a write 5 | a write 6", {}, id="each node reads the last write of the other"),
-        pytest.param("a append 1 | b append 2 | a write 3 1", {"a": 1}, id="a node has found the end outside the lock"),
-        pytest.param("a append 1 | b append 2 | a append 3", {}, id="the nodes append"),
-    ],
-)
-def test_writes_that_replace_an_unread_one_are_counted(script, counts):
-    run = Transcript()
-    assert run.play(script) is None
-    assert run.test.history.blind_writes == counts
 
 
 def test_a_program_that_first_writes_after_half_a_minute_is_waited_for():
