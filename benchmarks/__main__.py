@@ -12,6 +12,7 @@ from pathlib import Path
 
 from benchmarks import compare, curves, jetstream, machine, report, round_cost, single, start, store, tables, watching, writers
 from benchmarks.backup import measure_backups
+from benchmarks.commands import LOGS, measure_commands, parse_log_plan
 from benchmarks.docker_up import compare_fresh_starts, compare_sizes, compare_with_compose
 from benchmarks.load import measure_curves
 from benchmarks.loops import compare_loops
@@ -44,9 +45,8 @@ RUNS: Mapping[str, Run] = {
     "round-cost": lambda _: {"text": round_cost.all_tables()},
     "long-log": lambda o: curves.long_log(o.dir, o.messages),
     "start": lambda o: start.start(o.dir, o.repetitions or 3),
-    "verify": lambda o: single.verify(o.dir, o.blocks, o.repetitions or 3),
+    "commands": lambda o: measure_commands(o.dir, o.log or LOGS, o.source or (), o.only or (), o.repetitions or 1),
     "backup": lambda o: measure_backups(o.dir, o.megabytes, o.repetitions or 3),
-    "up": lambda o: single.up(o.dir, o.repetitions or 5),
     "docker-up": lambda o: compare_with_compose(o.dir, o.repetitions or 3),
     "docker-fresh": lambda o: compare_fresh_starts(o.dir, o.repetitions or 3),
     "docker-sizes": lambda o: compare_sizes(o.dir, o.repetitions or 3),
@@ -55,7 +55,7 @@ RUNS: Mapping[str, Run] = {
     "top": lambda o: watching.top(o.seconds or 3.0, o.repetitions or 6),
     "live": lambda o: watching.live(o.seconds or 3.0, o.repetitions or 6),
 }
-NEED_DOCKER = ("send", "docker-up", "docker-fresh", "docker-sizes")  # the engine has to be stopped for the others
+NEED_DOCKER = ("send", "commands", "docker-up", "docker-fresh", "docker-sizes")  # Docker has to be stopped for the others
 GROUPS: Mapping[str, Sequence[str]] = {
     "all": tuple(name for name in RUNS if name not in NEED_DOCKER),
     "docker": NEED_DOCKER,
@@ -74,10 +74,15 @@ def parser() -> argparse.ArgumentParser:
     options.add_argument("--warm-up", type=float, default=1.0, help="seconds before, which do not count (default: 1)")
     options.add_argument("--repetitions", type=int, help="of each measurement (default: 1 to 200, by benchmark)")
     options.add_argument("--size", type=int, default=16, help="bytes of a message's text (default: 16)")
-    options.add_argument("--only", action="append", metavar="NAME", help="compare: systems whose names begin so")
+    options.add_argument("--only", action="append", metavar="NAME", help="compare, commands: only the rows that begin so")
     options.add_argument("--lines", type=int, default=3_000, help="writers: lines of each of the ten processes")
     options.add_argument("--messages", type=int, default=curves.MARKS[-1], help="long-log: how long the log gets")
-    options.add_argument("--blocks", type=int, default=2_000_000, help="verify: blocks of the file")
+    options.add_argument(
+        "--log", type=parse_log_plan, nargs="+", metavar="ENGINE:BYTES:N,N", help="commands: logs that grow to so many messages"
+    )
+    options.add_argument(
+        "--source", type=Path, nargs="+", metavar="DIR", help="commands: checkouts to time on the same logs (default: this one)"
+    )
     options.add_argument("--megabytes", type=int, nargs="+", default=[30, 300], help="backup: sizes of the file")
     options.add_argument("--no-save", action="store_true", help="print the tables only, keep no result")
     return options

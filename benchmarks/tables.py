@@ -239,10 +239,24 @@ def render_backups(result: Result) -> str:
     )
 
 
+def render_commands(result: Result) -> str:
+    """Return the seconds of each command on each log, and the most memory that it took on any of them."""
+    logs = result["columns"]
+    rows = [["rounds", *(f"{log['rounds']:,}" for log in logs), ""]]
+    for name in dict.fromkeys(name for log in logs for name in log["rows"]):
+        figures = [log["rows"].get(name, {}) for log in logs]
+        peak = max((each["peak_mb"] for each in figures if "peak_mb" in each), default=None)
+        cells = ["failed" if each.get("has_failed") else short(each.get("seconds"), 2) for each in figures]
+        rows.append([f"`{name}`", *cells, short(peak, 1)])
+    heads = [f"{log['engine']}, {log['messages']:,} × {log['size']:,} B" for log in logs]
+    runs = "Each figure is from a single run" if result["runs"] == 1 else f"Medians of {result['runs']} runs; `down` runs once"
+    return f"{table(('seconds', *heads, 'peak MB'), rows)}\n\n{runs}."
+
+
 RENDERERS: Mapping[str, Callable[[Result], str]] = {
-    "compare": ratios,
     "writers": writers,
     "jetstream": jetstream,
+    "compare": ratios,
     "systems": all_systems,
     "append": split_append,
     "loops": facts,
@@ -254,12 +268,12 @@ RENDERERS: Mapping[str, Callable[[Result], str]] = {
     "leader": facts,
     "long-log": long_log,
     "start": facts,
-    "verify": facts,
+    "commands": render_commands,
     "backup": render_backups,
     "docker-up": docker_up,
     "docker-fresh": docker_up,
     "docker-sizes": docker_sizes,
-    **dict.fromkeys(("up", "failover", "send", "top", "live"), facts),
+    **dict.fromkeys(("failover", "send", "top", "live"), facts),
 }
 # The parts that show the result of a benchmark with another name.
 FURTHER_PARTS = {"systems": "compare", "append": "jetstream"}

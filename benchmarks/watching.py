@@ -10,7 +10,7 @@ import random
 import subprocess
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from http.client import HTTPException
 from pathlib import Path
 from urllib.request import urlopen
@@ -109,24 +109,36 @@ def _shown(directory: Path) -> Iterator[int]:
 @contextlib.contextmanager
 def _served(directory: Path) -> Iterator[int]:
     """`votesync live`, and somebody who gets all its news; gives its process id."""
-    with _live(directory) as (pid, url):
-        reader = threading.Thread(target=_listen, args=(url.partition("#")[0],), daemon=True)
+    with serve_page(directory) as (pid, url):
+        reader = threading.Thread(target=_listen, args=(url,), daemon=True)
         reader.start()
         time.sleep(SETTLE_S)
         yield pid
 
 
 @contextlib.contextmanager
-def _live(directory: Path) -> Iterator[tuple[int, str]]:
-    """`votesync live`: its process id, and the address that it prints."""
-    words = ["-m", "votesync_cli", "--json", "--engine", "local", "live", "--no-open"]
-    process = subprocess.Popen(python(*words), cwd=directory, env=child_environment(), stdout=subprocess.PIPE, text=True)
+def serve_page(
+    directory: Path, engine: str = "local", options: Sequence[str] = (), environment: Mapping[str, str] | None = None
+) -> Iterator[tuple[int, str]]:
+    """Run `votesync live`, and yield its process id and the address of its page.
+
+    Raises: BenchmarkError if it fails to start.
+    """
+    command = python("-m", "votesync_cli", "--json", "--engine", engine, "live", "--no-open", *options)
+    process = subprocess.Popen(command, cwd=directory, env=child_environment(environment), stdout=subprocess.PIPE, text=True)
     assert process.stdout is not None
     try:
-        yield process.pid, json.loads(process.stdout.readline())["url"]
+        line = process.stdout.readline()
+        if '"url"' not in line:
+            raise BenchmarkError(f"votesync live has printed no address: {line}")
+        yield process.pid, json.loads(line)["url"].partition("#")[0]
     finally:
+        checks = psutil.Process(process.pid).children()  # a `verify` that goes on would disturb the next measurement
         process.terminate()
         process.wait()
+        for check in checks:
+            with contextlib.suppress(psutil.NoSuchProcess):
+                check.kill()
 
 
 def _listen(url: str) -> None:

@@ -125,6 +125,17 @@ def test_the_duration_of_an_append_follows_from_the_published_rate():
     assert re.findall(r"\| ([\d,]+) \|", tables.split_append({"facts": [fact]})) == ["2,000", "200", "100", "900", "400"]
 
 
+def test_a_command_shows_its_time_on_each_log_and_its_highest_peak():
+    short_log = {"messages": 5000, "rounds": 900, "rows": {"verify": {"seconds": 0.74, "peak_mb": 50}}}
+    long_log = {"messages": 9000, "rounds": 1600, "rows": {"verify": {"seconds": 1.2, "peak_mb": 61}, "down": {"seconds": 2}}}
+    columns = [{"engine": "local", "size": 80, **log} for log in (short_log, long_log)]
+    assert tables.render_commands({"columns": columns, "runs": 1}).splitlines()[2:5] == [
+        "| rounds | 900 | 1,600 |  |",
+        "| `verify` | 0.74 | 1.2 | 61 |",
+        "| `down` | – | 2.0 | – |",
+    ]
+
+
 def test_a_single_run_is_not_called_a_median():
     assert "median" not in tables.describe_runs(1)
     assert "medians of 3 runs" in tables.describe_runs(3)
@@ -139,7 +150,8 @@ def test_the_pages_show_the_stored_results():
 
 
 def test_all_published_results_are_from_one_commit_and_machine():
-    names = RUNS.keys() - {"backup", "docker-fresh"}  # each is compared with no other, and names its own commit and machine
+    separate = {"backup", "commands", "docker-up", "docker-fresh"}  # each is compared with no other, and names its own setup
+    names = RUNS.keys() - separate
     assert len({tables.describe_setup(store.load(name)) for name in names}) == 1, "make bench, and make bench BENCH=docker"
 
 
@@ -181,13 +193,13 @@ def test_a_benchmark_that_fails_does_not_stop_the_others(capsys):
         return run
 
     runs: dict[str, Run] = {
-        "up": broken(BenchmarkError("no port is free")),
+        "send": broken(BenchmarkError("no port is free")),
         "failover": broken(KeyError("leader")),
         "top": lambda _: {"machine": RESULT["machine"], "facts": []},
     }
-    assert measure(list(runs), parser().parse_args(["all", "--no-save"]), runs) == ["up", "failover"]
+    assert measure(list(runs), parser().parse_args(["all", "--no-save"]), runs) == ["send", "failover"]
     output = capsys.readouterr()
-    assert "up: no port is free" in output.err
+    assert "send: no port is free" in output.err
     assert "KeyError: 'leader'" in output.err
     assert "commit abc" in output.out
 
