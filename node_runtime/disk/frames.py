@@ -25,11 +25,12 @@ _SEGMENT = struct.Struct("<4sHH8sQQ")  # magic, version, node, tag, segment numb
 _CRC = struct.Struct("<I")
 _FRAME_PREFIX = struct.Struct("<4sI")  # magic, checksum over everything after it
 _FRAME_FIELDS = struct.Struct("<IQQQQI")  # payload bytes, frame number, decided, synced, after, number of rounds
+_FRAME_HEADER = struct.Struct(_FRAME_PREFIX.format + _FRAME_FIELDS.format.removeprefix("<"))
 _WATERMARK = struct.Struct("<4sIQ")  # magic, checksum, frame number
 _WATERMARK_MAGIC = b"VSWM"  # later formats will change the last letter
 _READ_BYTES = 64 * 1024
 _SCAN_BYTES = 1024 * 1024
-FRAME_HEADER_BYTES = _FRAME_PREFIX.size + _FRAME_FIELDS.size
+FRAME_HEADER_BYTES = _FRAME_HEADER.size
 WATERMARK_BYTES = _WATERMARK.size
 MAX_PAYLOAD = 1 << 30
 
@@ -160,9 +161,8 @@ class FrameReader:
         header = self._read_buffered(offset, FRAME_HEADER_BYTES)
         if len(header) < FRAME_HEADER_BYTES or not header.startswith(FRAME_MAGIC):
             return None
-        checksum = _FRAME_PREFIX.unpack_from(header)[1]
-        length, number, decided, synced, after, round_count = _FRAME_FIELDS.unpack_from(header, _FRAME_PREFIX.size)
-        if length > min(self._size - offset - FRAME_HEADER_BYTES, MAX_PAYLOAD):
+        _, checksum, length, number, decided, synced, after, round_count = _FRAME_HEADER.unpack(header)
+        if length > self._size - offset - FRAME_HEADER_BYTES or length > MAX_PAYLOAD:
             return None
         payload = self._read_buffered(offset + FRAME_HEADER_BYTES, length)
         if zlib.crc32(payload, zlib.crc32(header[_FRAME_PREFIX.size :], self._seed)) != checksum:

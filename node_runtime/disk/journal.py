@@ -22,7 +22,7 @@ from node_runtime.disk.state_file import StateFile
 from node_runtime.disk.storage import Storage, disk_error, disk_errors, is_unreadable, remove_if_exists
 from node_runtime.errors import LOST_JOURNAL_HINT, JournalError, JournalFull, JournalGone, NodeError
 from node_runtime.protocol.messages import HardState, Round
-from node_runtime.protocol.round_codec import unpack_rounds
+from node_runtime.protocol.round_codec import decode_round, unpack_rounds
 
 __all__ = ["HardState", "Journal"]
 
@@ -456,7 +456,7 @@ class Journal:
     def _recover(self, on_frame: OnFrame, on_checkpoint: OnCheckpoint | None) -> None:
         """Replay the journal, remove a torn or damaged tail, and prepare for appending."""
         watermark = self._segments.open_watermark()
-        scan = JournalScan(self._storage, self._directory, self._owner, watermark, on_frame)
+        scan = JournalScan(self._storage, self._directory, self._owner, watermark, on_frame, decode_round)
         end = scan.replay_from_checkpoint(self.checkpoints, on_checkpoint, is_compacted=self._state.is_compacted)
         if end is None:
             end = NO_SEGMENTS

@@ -12,7 +12,7 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from enum import Enum
-from typing import NamedTuple
+from typing import Generic, NamedTuple, Protocol, TypeVar
 
 from node_runtime.disk.checkpoint_files import BASE, CheckpointFile, CheckpointFiles
 from node_runtime.disk.frames import SEGMENT_HEADER_BYTES, Frame, FrameReader, JournalOwner, read_first_frame_number
@@ -22,7 +22,8 @@ from node_runtime.disk.storage import Storage, create_durably, open_file, write_
 from node_runtime.errors import LOST_JOURNAL_HINT, JournalError, PeerProtocolError
 from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.messages import Round
-from node_runtime.protocol.round_codec import unpack_rounds
+from node_runtime.protocol.round_codec import read_rounds
+from node_runtime.protocol.wire import Reader
 
 _NAME = re.compile(r"(\d{8})\.log\Z")
 _COPY_BYTES = 1024 * 1024
@@ -31,6 +32,17 @@ OnFrame = Callable[[int, Sequence[Round], int], None]
 """Called for each intact frame with (after, rounds, decided): the rounds replace everything after round `after`."""
 OnCheckpoint = Callable[[Checkpoint, Iterable[bytes], Round | None], None]
 """Called before any frame with the checkpoint that a replay begins with, its sessions, and the base of a compacted log."""
+
+
+class _IdentifiedRound(Protocol):
+    """What a replay needs of a round."""
+
+    index: int
+    term: int
+    digest: bytes
+
+
+_Decoded = TypeVar("_Decoded", bound=_IdentifiedRound)
 
 
 class TailState(Enum):
@@ -74,8 +86,8 @@ def _resume_after(files: CheckpointFiles, file: CheckpointFile | None) -> Resume
     return files.resume_position(file.round.index) or JOURNAL_START
 
 
-class JournalScan:
-    """One pass over the segments. It passes the rounds to a callback and builds a `RoundMap`."""
+class JournalScan(Generic[_Decoded]):
+    """One pass over the segments. It passes the rounds, as `decode` returns them, to a callback and builds a `RoundMap`."""
 
     def __init__(
         self,
@@ -83,13 +95,15 @@ class JournalScan:
         directory: str,
         owner: JournalOwner,
         watermark: int | None,
-        on_frame: OnFrame,
+        on_frame: Callable[[int, Sequence[_Decoded], int], None],
+        decode: Callable[[bytes], _Decoded],
     ) -> None:
         self._storage = storage
         self._directory = directory
         self._owner = owner
         self._watermark = watermark
         self._on_frame = on_frame
+        self._decode = decode
         self._last_frame = 0
         self._unsynced_offset: int | None = None
         self.round_map = RoundMap()
@@ -152,7 +166,7 @@ class JournalScan:
         self._on_frame(after, (), after)
         for frame in self.patches.frames(patch, after + 1):
             skipped = max(0, after - frame.after)
-            rounds = unpack_rounds(frame.payload, frame.round_count)[skipped:]
+            rounds = read_rounds(Reader(frame.payload), frame.round_count, self._decode)[skipped:]
             self._on_frame(frame.after + skipped, rounds, frame.decided)
             self.term = rounds[-1].term
         if after < patch.last:
@@ -237,17 +251,18 @@ class JournalScan:
         return JournalEnd(self._last_frame, number, offset, unsynced_offset)
 
     def _replay_frame(self, frame: Frame, segment: int) -> None:
-        location = f"frame {frame.number} in {self.path(segment)}"
         if frame.after > self.round_map.last:
             raise JournalError(
-                f"{location} follows round {frame.after}, but the last round before it is {self.round_map.last} (invariant 22)",
+                f"frame {frame.number} in {self.path(segment)} follows round {frame.after}, "
+                f"but the last round before it is {self.round_map.last} (invariant 22)",
                 f"Keep the directory for a bug report, and {LOST_JOURNAL_HINT}.",
             )
         try:
-            rounds = unpack_rounds(frame.payload, frame.round_count)
+            rounds = read_rounds(Reader(frame.payload), frame.round_count, self._decode)
         except PeerProtocolError as error:
             raise JournalError(
-                f"{location} has a valid checksum but cannot be decoded: {error}", "Use the votesync version that wrote it."
+                f"frame {frame.number} in {self.path(segment)} has a valid checksum but cannot be decoded: {error}",
+                "Use the votesync version that wrote it.",
             ) from error
         after = max(frame.after, self._floor)
         rounds = rounds[after - frame.after :]

@@ -43,7 +43,7 @@ from node_runtime.protocol.messages import (
     Written,
     new_message,
 )
-from node_runtime.protocol.round_codec import decode_members, encode_members, pack_rounds, read_rounds
+from node_runtime.protocol.round_codec import decode_members, decode_round, encode_members, pack_rounds, read_rounds
 from node_runtime.protocol.wire import Reader, encode_columns, encode_name
 
 PROTOCOL_VERSION = 4
@@ -243,7 +243,7 @@ def _encode_ballot(ballot: Ballot) -> bytes:
 def _decode_ballot(payload: memoryview) -> Ballot:
     reader = Reader(payload)  # type: ignore[arg-type]  # for structs and chunks, a view will do
     term, request, prev_index, prev_term, prev_digest, decided, written, synced, count = reader.read_struct(_BALLOT)
-    rounds = read_rounds(reader, count)
+    rounds = read_rounds(reader, count, decode_round)
     return Ballot(term, request, prev_index, prev_term, prev_digest, decided, written, synced, rounds)
 
 

@@ -11,8 +11,9 @@ import re
 import struct
 from array import array
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from operator import add, attrgetter
+from typing import TypeVar
 
 from node_runtime.errors import PeerProtocolError
 from node_runtime.protocol.blocks import SEPARATOR
@@ -48,6 +49,8 @@ _REVOKED_KEY_TAG = b"\xff"  # a revoked key follows
 _U32 = struct.Struct("<I")
 _ASCENDING = array("I", range(MAX_ROUND_MESSAGES))  # the session indexes of a round in which each session has one message
 _POLICIES = tuple(Policy)
+
+_Decoded = TypeVar("_Decoded")
 
 _time_of = attrgetter("time")
 _node_of = attrgetter("node")
@@ -269,6 +272,11 @@ def _decode_member_change(index: int, data: bytes) -> tuple[tuple[Member, ...], 
     return decode_members(data), revoked_key, level
 
 
+def peek_index_and_term(encoded: bytes) -> tuple[int, int]:
+    """Return the index and the term of an encoded round, without checking anything."""
+    return int.from_bytes(encoded[:8], "little"), int.from_bytes(encoded[8:16], "little")
+
+
 def digest_of(encoded: bytes) -> Digest:
     """Return the digest of an encoded round. It includes the parent's digest, so it covers the whole log (invariant 16)."""
     return hashlib.sha256(encoded).digest()[:DIGEST_SIZE]
@@ -290,12 +298,12 @@ def pack_rounds(rounds: Iterable[Round]) -> list[bytes]:
     return chunks
 
 
-def read_rounds(reader: Reader, count: int) -> tuple[Round, ...]:
+def read_rounds(reader: Reader, count: int, decode: Callable[[bytes], _Decoded]) -> tuple[_Decoded, ...]:
     """Decode `count` rounds, which must fill the rest of the reader.
 
     Raises: PeerProtocolError.
     """
-    rounds = [decode_round(bytes(reader.read_chunk())) for _ in range(count)]
+    rounds = [decode(bytes(reader.read_chunk())) for _ in range(count)]
     reader.expect_end()
     return tuple(rounds)
 
@@ -305,4 +313,4 @@ def unpack_rounds(data: bytes, count: int) -> tuple[Round, ...]:
 
     Raises: PeerProtocolError.
     """
-    return read_rounds(Reader(data), count)
+    return read_rounds(Reader(data), count, decode_round)

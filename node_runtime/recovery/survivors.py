@@ -19,7 +19,7 @@ from node_runtime.errors import JournalError, NewerFormatError
 from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.layout import STATE_NAME
 from node_runtime.protocol.messages import ANY_JOURNAL, Member, Round
-from node_runtime.protocol.round_codec import unpack_rounds
+from node_runtime.protocol.round_codec import decode_round, unpack_rounds
 from node_runtime.recovery.old_file import OldFile
 from node_runtime.recovery.quorum import Quorum
 
@@ -46,7 +46,7 @@ class OldJournal:
         Raises: JournalError if the journal is compacted and its base is damaged; OSError.
         """
         files = CheckpointFiles(self.storage, self.directory, self.owner.tag)
-        files.load(JournalScan(self.storage, self.directory, self.owner, None, _ignore_frame).can_resume)
+        files.load(JournalScan(self.storage, self.directory, self.owner, None, _ignore_frame, decode_round).can_resume)
         if files.base is None and files.list_rounds(BASE):
             raise JournalError("its oldest checkpoint is damaged")
         return files
@@ -64,7 +64,7 @@ class OldJournal:
 
         first = first_checkpoint(files, quick=quick)
         start = 0 if first is None else first.round.index
-        JournalScan(self.storage, self.directory, self.owner, None, on_frame).replay(
+        JournalScan(self.storage, self.directory, self.owner, None, on_frame, decode_round).replay(
             start, files.resume_position(start) or JOURNAL_START
         )
         return list(undecided)
@@ -195,7 +195,7 @@ def inspect_live_journal(journal: OldJournal) -> Survivor:
     try:
         slot = _read_state(survivor)
         watermark = _read_watermark(journal)
-        scan = JournalScan(journal.storage, journal.directory, journal.owner, watermark, on_frame)
+        scan = JournalScan(journal.storage, journal.directory, journal.owner, watermark, on_frame, decode_round)
         files = CheckpointFiles(journal.storage, journal.directory, journal.owner.tag)
         end = scan.replay_from_checkpoint(files, on_checkpoint, is_compacted=slot.is_compacted)
     except NewerFormatError:
@@ -245,7 +245,7 @@ def _check_can_vote(survivor: Survivor) -> None:
     journal = survivor.journal
     storage = journal.storage
     slot = _read_state(survivor)
-    scan = JournalScan(storage, journal.directory, journal.owner, _read_watermark(journal), _ignore_frame)
+    scan = JournalScan(storage, journal.directory, journal.owner, _read_watermark(journal), _ignore_frame, decode_round)
     files = CheckpointFiles(storage, journal.directory, journal.owner.tag)
     end = scan.replay_from_checkpoint(files, None, is_compacted=slot.is_compacted)
     if slot.state.recovering or end is None or scan.classify_tail(end) is TailState.CORRUPT:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 from array import array
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
 
@@ -30,7 +31,7 @@ from node_runtime.disk.storage import OsStorage, open_file
 from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.layout import STATE_NAME
 from node_runtime.protocol.messages import DIGEST_SIZE, Round
-from node_runtime.protocol.round_codec import file_bytes_of
+from node_runtime.protocol.round_codec import decode_round, digest_of, file_bytes_of, peek_index_and_term
 from votesync_cli.cluster.project.services import JOURNAL_DIR
 
 _PAYLOAD_LENGTH = slice(8, 12)  # its position in the head of a frame
@@ -45,16 +46,28 @@ class _ReadOnly(OsStorage):
         return os.open(path, os.O_RDONLY | platform.O_BINARY)
 
 
+@dataclass(slots=True)
+class _KnownRound:
+    """A round with the same digest as one that was decoded from another journal, and that the file has."""
+
+    index: int
+    term: int
+    digest: bytes
+    end: int
+
+
 class NodeJournal:
     """One node's journal: digest and end of each round from `first` on, and whether the file has the same bytes there.
 
     Its length is the index of its last round. It proves that its node had no later rounds only if it `is_complete`.
-    The bytes of each round are also written to `target`, at their offset.
+    The bytes of each round are also written to `target`, at their offset. Rounds that the journal `known` has too are
+    read and hashed, but not decoded and compared with the file a second time.
     """
 
-    def __init__(self, file: int, data_dir: Path, target: BinaryIO | None = None) -> None:
+    def __init__(self, file: int, data_dir: Path, target: BinaryIO | None = None, known: NodeJournal | None = None) -> None:
         self._file = file
         self._target = target
+        self._known = known
         self.data_dir = data_dir
         self.node = -1
         self.damage = ""  # describes bytes that were corrupted after they were written
@@ -95,7 +108,7 @@ class NodeJournal:
             return
         self.node = owner.node
         promised = self._read_state(storage, owner)  # before the segments, because a running node keeps raising it
-        scan = JournalScan(storage, directory, owner, None, self.apply_frame)
+        scan = JournalScan(storage, directory, owner, None, self.apply_frame, self._decode)
         files = CheckpointFiles(storage, directory, owner.tag)
         self._read_checkpoints(files, scan)
         if files.base is None and files.list_rounds(BASE):
@@ -125,7 +138,7 @@ class NodeJournal:
             return None
         return decode_watermark(owner.checksum_seed, path.read_bytes(), str(path))
 
-    def _read_checkpoints(self, files: CheckpointFiles, scan: JournalScan) -> None:
+    def _read_checkpoints(self, files: CheckpointFiles, scan: JournalScan[Round | _KnownRound]) -> None:
         files.load(scan.can_resume)
         self.checkpoints = list(files.files.values())
         if files.base is not None:
@@ -141,7 +154,17 @@ class NodeJournal:
         self._voters = {change.index: _voters_of(change) for change in base.changes}
         self._add(base.round)
 
-    def apply_frame(self, after: int, rounds: Sequence[Round], decided: int) -> None:
+    def _decode(self, encoded: bytes) -> Round | _KnownRound:
+        """Return a round of this journal. Raises: PeerProtocolError."""
+        known = self._known
+        if known is not None:
+            index, term = peek_index_and_term(encoded)
+            digest = digest_of(encoded)
+            if digest == known.digest(index) and known.matches_file[index - known.first] and index not in known._voters:
+                return _KnownRound(index, term, digest, known.end(index))
+        return decode_round(encoded)
+
+    def apply_frame(self, after: int, rounds: Sequence[Round | _KnownRound], decided: int) -> None:
         """Apply one frame of the journal: `rounds` replace everything after round `after`."""
         if after < len(self):
             self._truncate(after)
@@ -149,8 +172,14 @@ class NodeJournal:
             self._add(round_)
         self.decided = max(self.decided, decided)
 
-    def _add(self, round_: Round) -> None:
-        """Add the next round, and compare it with the file. The file may end inside it."""
+    def _add(self, round_: Round | _KnownRound) -> None:
+        """Add the next round."""
+        self.digests += round_.digest
+        self.ends.append(round_.end)
+        self.matches_file.append(isinstance(round_, _KnownRound) or self._add_content(round_))
+
+    def _add_content(self, round_: Round) -> bool:
+        """Add the members and the bytes of a round. Return whether the file has these bytes, or ends inside them."""
         data = file_bytes_of(round_)
         actual = platform.read_at(self._file, len(data), round_.offset) if data else b""
         fits = data.startswith(actual)
@@ -164,9 +193,7 @@ class NodeJournal:
             self._target.write(data)
         if round_.members:
             self._voters[round_.index] = _voters_of(round_)
-        self.digests += round_.digest
-        self.ends.append(round_.end)
-        self.matches_file.append(fits)
+        return fits
 
     def _truncate(self, after: int) -> None:
         """Remove the rounds after `after`, which were replaced."""

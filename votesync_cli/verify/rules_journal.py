@@ -55,12 +55,15 @@ class JournalChecker:
         self._file = file
         self._facts = facts
         self._findings = Violations()
-        self._all_journals = [self._read(directory) for directory in directories]
+        self._all_journals: list[NodeJournal] = []
+        for directory in directories:
+            fullest = max(self._all_journals, key=lambda journal: len(journal.ends), default=None)
+            self._all_journals.append(self._read(directory, known=fullest))
         self.journals = [journal for journal in self._all_journals if journal.node >= 0]  # those that can be read
 
-    def _read(self, directory: Path, target: BinaryIO | None = None) -> NodeJournal:
+    def _read(self, directory: Path, target: BinaryIO | None = None, known: NodeJournal | None = None) -> NodeJournal:
         for _ in range(_READ_ATTEMPTS):
-            journal = NodeJournal(self._file.fileno(), directory, target)
+            journal = NodeJournal(self._file.fileno(), directory, target, known)
             try:
                 journal.read()
             except (JournalError, OSError) as error:

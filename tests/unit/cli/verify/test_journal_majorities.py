@@ -485,3 +485,19 @@ def test_a_bad_first_frame_that_was_never_promised_is_a_torn_write(tmp_path):
     journal = read_journal(tmp_path)
     assert len(journal) == 0
     assert journal.damage == ""
+
+
+def test_a_round_that_differs_from_the_journal_that_was_read_first_is_compared_with_the_file(tmp_path):
+    write_last_round(tmp_path, "has other has")
+    with write_output(tmp_path, file_of(ROWS[:2])).open("rb") as file:
+        journals = JournalChecker(file, find_journal_dirs(tmp_path), KnownFile(0)).journals
+    assert [list(journal.matches_file) for journal in journals] == [[1, 1, 1], [1, 1, 0], [1, 1, 1]]
+    assert [journal.voters(3) for journal in journals] == [{0, 1, 2}] * 3
+
+
+def test_a_round_that_the_file_lacks_is_located_in_every_journal(tmp_path):
+    write_last_round(tmp_path, "other other")
+    with write_output(tmp_path, file_of(ROWS[:2])).open("rb") as file:
+        first, second = JournalChecker(file, find_journal_dirs(tmp_path), KnownFile(0)).journals
+    assert second.first_difference(3) == first.first_difference(3)
+    assert second.first_difference(3)[1] != b""
