@@ -4,6 +4,7 @@ from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.verdicts import RunVerdict, make_failure_row, read_verdict, write_verdict
 from votesync_cli.verify.answers import Finding
 from votesync_cli.verify.conclusion import NEEDS_MESSAGES, decide
+from votesync_cli.verify.run_facts import TurnCount
 
 
 def store_failure(directory, rule, what, **totals):
@@ -16,5 +17,6 @@ def store_failure(directory, rule, what, **totals):
 def store_observations(directory, *findings, turns=0, **fields):
     """Store the findings of a test that has just ended. The `fields` are added to its last row."""
     conclusion = decide(findings, ())
-    verdict = read_verdict(directory).with_chaos([{**conclusion.to_json(), "seed": 1, **fields}], findings, turns, store.now())
+    rows = [{**conclusion.to_json(), "seed": 1, **fields}]
+    verdict = read_verdict(directory).with_chaos(rows, findings, TurnCount(turns), store.now())
     write_verdict(directory, verdict.with_conclusion(conclusion, "chaos", store.now()))

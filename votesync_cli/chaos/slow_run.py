@@ -59,6 +59,7 @@ class SlowRun(ChaosRun):
     seed: int
     check_run: Callable[[], Report]
     starts_nodes: bool = False
+    expected_turns: int = 0
     _test: SlowTest = field(init=False)
     _had_content: bool = field(init=False)
     _observer: Observer = field(init=False)
@@ -80,7 +81,7 @@ class SlowRun(ChaosRun):
     def __post_init__(self) -> None:
         ChaosRun.__post_init__(self)
         plan = SlowPlan(len(self.nodes), draw_delays(self.seed, len(self.nodes)), self.starts_nodes)
-        self._test = SlowTest([node.name for node in self.nodes], plan, self.seconds)
+        self._test = SlowTest([node.name for node in self.nodes], plan, self.seconds, self.expected_turns)
         self._had_content = self._has_content()
 
     @property
@@ -191,6 +192,7 @@ class SlowRun(ChaosRun):
             tested_writes=tested.total(),
             tested_writers=len(tested),
             writes_by_node=dict(writes),
+            turns=test.turn_counter.summarize(has_seen_all=self.starts_nodes and test.has_file_stopped and not self._lease),
             last_write_by_node={} if self._lease else self._written_at,
             gaps=list(list_gaps(coverage, self.project, self.outcomes, ending)),
             has_awaited_download=self._has_awaited_download and not (tested or test.finding or self._observer.problem),

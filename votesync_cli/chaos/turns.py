@@ -9,21 +9,20 @@ from __future__ import annotations
 from collections import Counter
 
 from votesync_cli.chaos.accesses import TURN_GAP_S, Arrived, Done
+from votesync_cli.verify.run_facts import TurnCount
 
 _LONGEST_BURST_S = 1.0  # of writes without a gap that are taken for one turn
 
 
 class TurnCounter:
-    """The `counts` of each node's turns. It `has_guessed` if the calls have left the beginning of one open.
-
-    The `first_contents` are not among them: a write that sets the file up looks like a first turn that finds no file.
-    """
+    """The `counts` of each node's turns, without the writes that may only set the file up."""
 
     def __init__(self) -> None:
         self.counts = Counter[str]()
-        self.first_contents = 0
-        self.has_guessed = False
-        self.has_rewritten = False
+        self._first_contents: list[Done] = []
+        self._has_guessed = False
+        self._has_rewritten = False
+        self._has_readers = False
         self._first_calls: dict[int, Arrived] = {}  # of the turns, until they are done
         self._later_calls: set[int] = set()
         self._last: Done | None = None  # the last change within a turn
@@ -50,17 +49,29 @@ class TurnCounter:
             if first and first.operation != "open":  # a lease does not show whether an `open` has led to a write
                 self.counts -= Counter([first.node])
         elif result.operation == "read":
+            self._has_readers = True
             self._has_read |= self._last is not None and self._last.node == result.node
         elif is_in_turn:
-            is_new_content = result.operation in ("empty", "replace")
-            is_overwrite = result.operation == "write" and self._last is not None and result.overwrites(self._last)
-            self.has_rewritten |= is_new_content or is_overwrite
+            earlier = [self._last] if self._last else self._first_contents
+            is_overwrite = result.operation == "write" and any(map(result.overwrites, earlier))
+            self._has_rewritten |= is_overwrite or result.operation in ("empty", "replace")
             self._has_emptied |= result.operation == "empty"
             self._has_read = False
             self._began_at = result.at if first else self._began_at
             self._last = result
         elif result.text and not result.start:
-            self.first_contents += 1
+            self._first_contents.append(result)
+
+    def summarize(self, *, has_seen_all: bool) -> TurnCount:
+        """Return the count. A write that sets the file up looks like a first turn that finds no file.
+
+        But nodes that read the file do not replace each other's first content in their turns.
+        """
+        first_contents = len(self._first_contents) if self._has_rewritten else 0
+        if first_contents > 1 and self._has_readers:
+            first_contents = 0
+        is_complete = has_seen_all and not self._has_guessed and first_contents <= 1
+        return TurnCount(self.counts.total(), first_contents, self._has_rewritten, is_complete)
 
     def _continues_turn(self, write: Arrived) -> bool:
         last = self._last
@@ -73,5 +84,5 @@ class TurnCounter:
         if write.operation == "resize":  # it cuts off the rest of a longer value
             return True
         is_soon = write.at - last.at < TURN_GAP_S and write.at - self._began_at < _LONGEST_BURST_S
-        self.has_guessed |= not (self._has_emptied and is_soon)
+        self._has_guessed |= not (self._has_emptied and is_soon)
         return is_soon

@@ -68,7 +68,7 @@ def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosRe
         seen = _gather_chaos_facts(run, checked, facts.file, counts, ending, obstacle)._replace(failures=failures)
         # Once the clients were stopped, the state of the services shows nothing about the program.
         state = RunState() if run.controls_clients else facts.state
-        facts = facts._replace(chaos=seen, state=state, turns=sum(seen.writes_by_node.values()))
+        facts = facts._replace(chaos=seen, state=state, turns=seen.turns)
         checked = checked._replace(report=_judge_run(run, checked.report, facts, seen, settings))
         result = _describe_run(run, checked, facts.file, seen, counts, logs, settings)
         _save_verdict(run, checked, seen, result, settings)
@@ -202,7 +202,7 @@ def _save_verdict(run: ChaosRun, checked: CheckedRun, seen: ChaosFacts, result: 
     has_earlier_failure = verdict.result is Result.FAIL and verdict.has_failures
     if run.has_saved_schedule:
         observations = select_observations(result.conclusion, seen)
-        verdict = verdict.with_chaos(result.to_json(), observations, sum(seen.writes_by_node.values()), store.now())
+        verdict = verdict.with_chaos(result.to_json(), observations, seen.turns, store.now())
     if settings.messages and seen.ending not in STILL_WRITING:  # otherwise the test has ended before that number
         verdict = replace(verdict, expected_messages=settings.messages)
     if result.conclusion.result is Result.FAIL or not has_earlier_failure:

@@ -16,7 +16,7 @@ from votesync_cli.verify.run_facts import STILL_WRITING, ChaosFacts, FileFacts, 
 
 _HARMLESS_OPENS = "That is correct only if your nodes open the file before their turn, or lock it with flock"
 _ONE_PERMISSION = "by what the nodes printed, only one had the permission at a time"
-_INEXACT_COUNT = "If your nodes rewrite the file, only the slow test counts their turns, and it can miss some"
+_INEXACT_COUNT = "If your nodes rewrite the file, only the slow test counts their turns, and it may not have seen all"
 _NOTHING_WRITTEN = "the nodes have written nothing to the file"
 
 Findings = Iterator[Finding]
@@ -134,24 +134,39 @@ def may_lack_messages(facts: RunFacts) -> bool:
 
 
 def count_written(facts: RunFacts) -> int:
-    """Return the number that `--messages` is compared with. In a file that is rewritten, the lines do not count the turns."""
+    """Return the number that `--messages` is compared with. In the user's own format, it may be that of the lines or turns."""
     file = facts.file
-    if file.has_own_format and facts.turns and facts.expected_messages != file.most_messages:
-        has_more_turns = file.is_binary or facts.turns > file.most_messages
-        return facts.turns if has_more_turns or facts.turns == facts.expected_messages else file.most_messages
-    return file.most_messages
+    turns = facts.turns
+    if not (file.has_own_format and turns.seen):
+        return file.most_messages
+    counts = (file.most_messages, turns.seen, turns.seen + turns.first_contents)
+    usual = turns.seen if _hides_turns(facts) else file.most_messages
+    return next((count for count in counts if count == facts.expected_messages), usual)
+
+
+def _hides_turns(facts: RunFacts) -> bool:
+    """Return whether a file of the user's own is more than appended lines."""
+    return facts.turns.is_rewritten or facts.file.is_binary or facts.turns.seen > facts.file.most_messages
 
 
 def _is_count_exact(facts: RunFacts) -> bool:
-    """Return whether too small a count proves anything. In the user's own format, that needs lines which were appended."""
-    file = facts.file
-    return not file.has_own_format or (0 < facts.turns <= file.most_messages and not file.is_binary)
+    """Return whether too small a count proves anything. The user may have meant lines or turns, so both must be too few."""
+    if not facts.file.has_own_format:
+        return True
+    if _hides_turns(facts):
+        return facts.turns.is_complete and (facts.file.is_binary or facts.file.most_messages < (facts.expected_messages or 0))
+    return bool(facts.turns.seen)
 
 
 def describe_count(facts: RunFacts) -> str:
     """Return `count_written` in words."""
     count = count_written(facts)
-    return facts.file.content if count == facts.file.most_messages else f"the file in {plural(count, 'turn')}"
+    if count == facts.file.most_messages:
+        return facts.file.content
+    text = f"the file in {plural(count, 'turn')}"
+    if not facts.turns.first_contents:
+        return text
+    return f"{text} after its first content" if count == facts.turns.seen else f"{text}, if its first content counts"
 
 
 def has_all_messages(facts: RunFacts) -> bool:

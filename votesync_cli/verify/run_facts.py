@@ -98,6 +98,15 @@ class RunState(NamedTuple):
     write_obstacle: str = ""  # a clause, if votesync's own nodes exist and cannot write now
 
 
+class TurnCount(NamedTuple):
+    """How many turns the slow test has seen at the file. The field names are JSON keys."""
+
+    seen: int = 0
+    first_contents: int = 0  # further writes, which were either first turns or have only set the file up
+    is_rewritten: bool = False  # so the file's lines do not count the turns
+    is_complete: bool = False  # the test has seen all calls from the start to the end, and these left no doubt
+
+
 class ChaosFacts(NamedTuple):
     """What `chaos` has done and seen. A fault is `tested` if the file grew after its end."""
 
@@ -128,6 +137,7 @@ class ChaosFacts(NamedTuple):
     delays_writes: bool = False  # it was a run of that kind
     tested_writers: int = 0  # the nodes that made the `tested_writes`; 0 if they were not counted
     writes_by_node: Mapping[str, int] = {}  # by service; the writes that were seen
+    turns: TurnCount = TurnCount()
     last_write_by_node: Mapping[str, float] = {}  # by service, in Unix time; empty unless every write was seen
     has_awaited_download: bool = False  # no write was tested, and the nodes ran while an image for the test was pulled
     is_traced: bool = False  # each read and write was seen; otherwise, a lease has shown who opened the file
@@ -146,7 +156,7 @@ class RunFacts(NamedTuple):
     expected_messages: int | None = None  # or lines or turns, in a file of the user's own format
     has_failed_start: bool = False  # that is why the code is untested
     observations: Sequence[Finding] = ()  # what an earlier `chaos` has seen in this run, and no later check can see
-    turns: int = 0  # of the nodes at the file, as the slow test has counted them
+    turns: TurnCount = TurnCount()
     is_built_in: bool = False
     is_only_text: bool = False  # the file belongs to no project and no run
     is_strict: bool = False

@@ -370,8 +370,8 @@ def test_nodes_that_stop_writing_and_stay_up_pass_only_with_the_number_that_the_
     assert "PASS: " in votesync(directory, "verify").stdout
     assert "PASS: " in votesync(directory, "report").stdout
     assert json.loads(votesync(directory, "runs", "--json").stdout)["verdict"] == "PASS"
-    assert "12 were expected" in votesync(directory, "verify", "--messages", "12", code=3).stdout
-    assert "12 were expected" in votesync(directory, "verify", "--run", "latest", code=3).stdout
+    assert "12 were expected" in votesync(directory, "verify", "--messages", "12", code=1).stdout
+    assert "12 were expected" in votesync(directory, "verify", "--run", "latest", code=1).stdout
 
 
 def test_a_node_that_dies_after_its_writes_fails_verify(make_project):

@@ -24,11 +24,13 @@ from votesync_cli.evidence.runs.upgrade import upgrade_record
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.verify.answers import Finding, Reply
 from votesync_cli.verify.conclusion import Conclusion, Result, read_conclusion
+from votesync_cli.verify.run_facts import TurnCount
 
 Row = dict[str, Any]  # a line that `verify` or `chaos` prints with --json
 
 FORMAT = 2  # of verdict.json
 _CHUNK_BYTES = 1024 * 1024
+_NO_TURNS = TurnCount()
 # Once two nodes have written at the same time, that stays true. So a failure of this rule is kept even if the file changes.
 _RULE_ABOUT_NODES = "one-writer"
 _CONCLUSION_KEYS = ("verdict", "reason", "sentence", "next_step", "answers", "findings", "idle_nodes")  # stored only once
@@ -46,7 +48,7 @@ class RunVerdict:
     conclusion: Conclusion | None = None
     observations: Sequence[Finding] = ()  # the findings of `chaos` that no later check can find again
     observed_at: float = 0.0  # the Unix time at which that test ended
-    turns: int = 0  # of the nodes at the file, as the slow test has counted them
+    turns: TurnCount = _NO_TURNS
     expected_messages: int | None = None  # the last number of `--messages` that was given for these bytes
 
     @property
@@ -69,10 +71,14 @@ class RunVerdict:
 
     def with_rules(self, rows: Iterable[Row], sha256: str = "") -> RunVerdict:
         """Return the verdict after one more check of the bytes with this hash, which has these rows of `verify --json`."""
-        expected = self.expected_messages if sha256 == self.sha256 else None
-        return replace(self, verify=self._merge_rules(_shorten_paths(rows), sha256), sha256=sha256, expected_messages=expected)
+        checked = replace(self, verify=self._merge_rules(_shorten_paths(rows), sha256), sha256=sha256)
+        if sha256 == self.sha256:
+            return checked
+        return replace(checked, expected_messages=None, turns=self.turns._replace(is_complete=False))
 
-    def with_chaos(self, rows: Iterable[Row], observations: Iterable[Finding], turns: int, moment: datetime) -> RunVerdict:
+    def with_chaos(
+        self, rows: Iterable[Row], observations: Iterable[Finding], turns: TurnCount, moment: datetime
+    ) -> RunVerdict:
         """Return the verdict after one more test. Other faults say nothing about those that the nodes did not survive."""
         failures = [finding for finding in self.observations if finding.answer is Reply.NO]
         return replace(
@@ -107,7 +113,8 @@ class RunVerdict:
         fields = {
             "format": FORMAT,
             "verdict": self.conclusion.result.value,
-            **pick_attributes(self, "by", "at", "sha256", "verify", "chaos", "observed_at", "turns", "expected_messages"),
+            **pick_attributes(self, "by", "at", "sha256", "verify", "chaos", "observed_at", "expected_messages"),
+            "turns": self.turns._asdict() if self.turns.seen else None,
             "conclusion": self.conclusion.to_json(),
             "observations": [finding.to_json() for finding in self.observations],
         }
@@ -168,10 +175,15 @@ def read_verdict(directory: Path) -> RunVerdict:
             verdict,
             observations=[Finding.from_json(row) for row in _select_rows(data.get("observations"))],
             observed_at=float(data.get("observed_at", 0)),
-            turns=int(data.get("turns", 0)),
+            turns=_read_turns(dict(data.get("turns", {}))),
             expected_messages=int(data.get("expected_messages", 0)) or None,
         )
     return verdict
+
+
+def _read_turns(row: Row) -> TurnCount:
+    seen, first_contents, is_rewritten, is_complete = (int(row.get(key, 0)) for key in TurnCount._fields)
+    return TurnCount(seen, first_contents, bool(is_rewritten), bool(is_complete))
 
 
 def _select_rows(value: object) -> list[Row]:

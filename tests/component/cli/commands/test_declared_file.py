@@ -29,7 +29,7 @@ from votesync_cli.operations.run_outcome import gather_facts
 from votesync_cli.operations.saving import create_service_files
 from votesync_cli.operations.verification import check_run
 from votesync_cli.verify.outcome import decide_outcome
-from votesync_cli.verify.run_facts import ChaosFacts
+from votesync_cli.verify.run_facts import ChaosFacts, TurnCount
 
 WRITER = {"image": "peer", "volumes": ["./data:/data"]}
 NODES = {"a": WRITER, "b": WRITER}
@@ -354,7 +354,7 @@ def test_the_slow_test_passes_nodes_that_need_not_exit(lab, ending, writes, expe
     lab.project.output.write_bytes(b"line\n" * 12)
     chaos = ChaosFacts(ending, "delay", writes, minimum=10, required_delays=5, tested_writes=writes, delays_writes=True)
     facts = gather_facts(*check_run(find_project_evidence(lab.project, lab)))
-    conclusion = decide_outcome(facts._replace(chaos=chaos, expected_messages=expected, turns=writes))
+    conclusion = decide_outcome(facts._replace(chaos=chaos, expected_messages=expected, turns=TurnCount(writes)))
     assert (conclusion.result.exit_code, conclusion.reason) == (code, reason)
 
 

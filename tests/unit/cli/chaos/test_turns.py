@@ -8,6 +8,7 @@ import pytest
 from votesync_cli.chaos.accesses import Arrived, Done
 from votesync_cli.chaos.slow_machine import BeginDelay, Progress, Release, SlowTest
 from votesync_cli.chaos.slow_plan import SlowPlan, draw_delays
+from votesync_cli.verify.run_facts import TurnCount
 
 REWRITE = "{0} read; {0} empty; {0} write"
 
@@ -70,19 +71,27 @@ def list_long_holds(played):
 def test_the_calls_show_each_turn_however_soon_it_follows(turns, counts, gap):
     test = play(turns, gap=gap).test
     assert test.turns == counts
-    assert not test.turn_counter.has_guessed
+    assert test.turn_counter.summarize(has_seen_all=True).is_complete
 
 
 @pytest.mark.parametrize(("turn", "count"), [("a append; a append", 1), ("a append; 0.5; a append", 2)])
 def test_two_appends_of_one_node_are_told_apart_only_by_a_guess(turn, count):
     test = play([turn]).test
     assert test.turns == {"a": count}
-    assert test.turn_counter.has_guessed
+    assert not test.turn_counter.summarize(has_seen_all=True).is_complete
 
 
-def test_a_first_content_is_counted_apart():
-    test = play(["a empty; a write", REWRITE.format("a"), REWRITE.format("b")]).test
-    assert (test.turns.total(), test.turn_counter.first_contents) == (2, 1)
+@pytest.mark.parametrize(
+    ("turns", "count"),
+    [
+        pytest.param(["a empty; a write", REWRITE.format("b")], TurnCount(1, 1, True, True), id="a counter without a file"),
+        pytest.param(["a write", "b write", REWRITE.format("b")], TurnCount(1, 0, True, True), id="all set a counter up"),
+        pytest.param(["a replace", "b replace"] * 2, TurnCount(2, 2, True, False), id="each writes its status"),
+        pytest.param(["a write", "b append"], TurnCount(1, 0, False, True), id="a header"),
+    ],
+)
+def test_a_first_content_that_may_be_a_turn_is_counted_apart(turns, count):
+    assert play(turns).test.turn_counter.summarize(has_seen_all=True) == count
 
 
 def test_a_call_that_fails_is_no_turn():

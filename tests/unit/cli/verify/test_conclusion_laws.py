@@ -17,7 +17,7 @@ from votesync_cli.operations.run_outcome import advise_on_count, apply_facts
 from votesync_cli.verify.answers import Code, Finding, Question
 from votesync_cli.verify.conclusion import decide, read_conclusion
 from votesync_cli.verify.outcome import decide_outcome, select_observations
-from votesync_cli.verify.run_facts import ChaosFacts, IdleNode, RunFacts, summarize_file
+from votesync_cli.verify.run_facts import ChaosFacts, IdleNode, RunFacts, TurnCount, summarize_file
 from votesync_cli.views.report.tables import build_headline
 from votesync_cli.views.timeline.page import describe_verdict
 
@@ -66,7 +66,11 @@ CHAOS = vary(
 FINDINGS = st.lists(st.builds(Finding.of, st.sampled_from(Question), st.sampled_from(Code), st.just("a clause")), max_size=8)
 OBSERVATIONS = [[Finding.of(question, code, "it was seen")] for question in Question for code in (Code.PASSED, Code.CRASH)]
 REQUESTS = vary(
-    RunFacts(CORRECT, FINISHED), untested_code=["It is old."], expected_messages=[4, 20], turns=[20], observations=OBSERVATIONS
+    RunFacts(CORRECT, FINISHED),
+    untested_code=["It is old."],
+    expected_messages=[4, 20],
+    turns=[TurnCount(20), TurnCount(3, 1, is_rewritten=True, is_complete=True)],
+    observations=OBSERVATIONS,
 )
 FACTS = st.builds(
     lambda facts, file, state, chaos: facts._replace(file=file, state=state, chaos=chaos),

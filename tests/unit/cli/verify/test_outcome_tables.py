@@ -28,7 +28,7 @@ from votesync_cli.operations.run_outcome import add_next_step, apply_facts
 from votesync_cli.result import FileContent, Table
 from votesync_cli.verify.answers import Code, Finding, Question
 from votesync_cli.verify.next_step import format_next_step
-from votesync_cli.verify.run_facts import ChaosFacts, IdleNode, RunFacts, RunState, summarize_file
+from votesync_cli.verify.run_facts import ChaosFacts, IdleNode, RunFacts, RunState, TurnCount, summarize_file
 from votesync_cli.verify.verdict import (
     Counterexample,
     Coverage,
@@ -160,6 +160,8 @@ def test_an_open_round_is_no_broken_rule_while_the_run_goes_on():
 OWN_FILE = make_report(UNCHECKED, blocks=0, rounds=0, sessions=0, whole_lines=24, malformed="own")
 SERVERS = RunState(needs_no_clients=True, idle_nodes=[IdleNode("a")])
 TESTED = [Finding.of(Question.WRITERS, Code.PASSED, "no second node came")]
+REWRITES = TurnCount(24, is_rewritten=True, is_complete=True)
+FROM_NOTHING = REWRITES._replace(first_contents=1)
 
 
 @pytest.mark.parametrize(
@@ -167,10 +169,16 @@ TESTED = [Finding.of(Question.WRITERS, Code.PASSED, "no second node came")]
     [
         pytest.param(24, {}, "INCONCLUSIVE done-or-hangs", id="without a number"),
         pytest.param(24, {"expected_messages": 24}, "PASS passed", id="all lines"),
-        pytest.param(24, {"expected_messages": 12, "turns": 12}, "PASS passed", id="two lines in each turn"),
-        pytest.param(1, {"expected_messages": 24, "turns": 24}, "PASS passed", id="all turns at a counter"),
-        pytest.param(1, {"expected_messages": 30, "turns": 24}, "INCONCLUSIVE possible-loss", id="turns may be uncounted"),
-        pytest.param(24, {"expected_messages": 30, "turns": 24}, "FAIL hang", id="too few lines"),
+        pytest.param(24, {"expected_messages": 12, "turns": TurnCount(12)}, "PASS passed", id="two lines in each turn"),
+        pytest.param(1, {"expected_messages": 24, "turns": REWRITES}, "PASS passed", id="all turns at a counter"),
+        pytest.param(1, {"expected_messages": 30, "turns": REWRITES}, "FAIL hang", id="too few turns"),
+        pytest.param(1, {"expected_messages": 25, "turns": REWRITES}, "FAIL hang", id="the last turn is missing"),
+        pytest.param(1, {"expected_messages": 25, "turns": FROM_NOTHING}, "PASS passed", id="the first turn finds no file"),
+        pytest.param(1, {"expected_messages": 24, "turns": FROM_NOTHING}, "PASS passed", id="a node sets the file up"),
+        pytest.param(99, {"expected_messages": 24, "turns": REWRITES}, "PASS passed", id="indented JSON"),
+        pytest.param(99, {"expected_messages": 30, "turns": REWRITES}, "INCONCLUSIVE possible-loss", id="lines may be meant"),
+        pytest.param(1, {"expected_messages": 30, "turns": TurnCount(24)}, "INCONCLUSIVE possible-loss", id="unseen turns"),
+        pytest.param(24, {"expected_messages": 30, "turns": TurnCount(24)}, "FAIL hang", id="too few lines"),
         pytest.param(1, {"expected_messages": 30}, "INCONCLUSIVE possible-loss", id="a line that may be rewritten"),
         pytest.param(24, {"expected_messages": 1}, "INCONCLUSIVE extra-messages", id="too many lines"),
         pytest.param(24, {"expected_messages": 24, "observations": []}, "INCONCLUSIVE no-evidence", id="without the slow test"),

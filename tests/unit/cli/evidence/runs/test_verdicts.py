@@ -11,6 +11,7 @@ from votesync_cli.evidence.reading.checking import add_earlier_failures
 from votesync_cli.evidence.runs.verdicts import RunVerdict, hash_checked_bytes, make_failure_row, read_verdict, write_verdict
 from votesync_cli.verify.answers import Code, Finding, Question
 from votesync_cli.verify.conclusion import NEEDS_MESSAGES, decide
+from votesync_cli.verify.run_facts import TurnCount
 from votesync_cli.verify.verdict import Diagnosis, Report, Status, Verdict
 
 NOON = datetime(2026, 11, 24, 12, tzinfo=UTC)
@@ -88,12 +89,20 @@ def test_a_failure_of_chaos_stays_after_another_test_and_is_stored(tmp_path):
     crash = Finding.of(Question.RUNS, Code.CRASH, "a exited")
     doubt = Finding.of(Question.WRITERS, Code.POSSIBLE_TWO_WRITERS, "b came too", [("0.1 s  b", "opens")])
     tested = Finding.of(Question.WRITERS, Code.PASSED, "nobody came")
-    verdict = RunVerdict().with_chaos([{"seed": 1}], [crash, doubt], 5, NOON).with_chaos([{"seed": 2}], [tested], 9, NOON)
+    turns = TurnCount(9, 1, is_rewritten=True)
+    verdict = RunVerdict().with_chaos([{"seed": 1}], [crash, doubt], TurnCount(5), NOON)
+    verdict = verdict.with_chaos([{"seed": 2}], [tested], turns, NOON)
     verdict = add_check(verdict, "PASS").with_conclusion(decide([crash, doubt], NEEDS_MESSAGES), "chaos", NOON)
     write_verdict(tmp_path, verdict)
     stored = read_verdict(tmp_path)
-    assert (stored.result, stored.chaos, stored.observations, stored.turns) == ("FAIL", [{"seed": 1}], [crash, tested], 9)
+    assert (stored.result, stored.chaos, stored.observations, stored.turns) == ("FAIL", [{"seed": 1}], [crash, tested], turns)
     assert stored.to_json() == verdict.to_json()
+
+
+@pytest.mark.parametrize(("sha256", "is_complete"), [("old", True), ("new", False)])
+def test_the_count_of_turns_is_complete_only_until_the_file_changes(sha256, is_complete):
+    verdict = RunVerdict(sha256="old", turns=TurnCount(9, is_complete=True))
+    assert verdict.with_rules([], sha256).turns == TurnCount(9, is_complete=is_complete)
 
 
 def test_the_number_of_messages_is_kept_only_while_the_file_is_the_same():
