@@ -358,6 +358,7 @@ def _create_slow_run(engine: Engine, project: ComposeProject, settings: ChaosSet
         seed=settings.seed,
         check_run=check_now,
         starts_nodes=starts_nodes,
+        expected_turns=settings.messages or 0,
     )
 
 
