@@ -2,6 +2,8 @@
 
 import contextlib
 import json
+import os
+import shlex
 import subprocess
 import sys
 from http.client import HTTPConnection
@@ -66,6 +68,31 @@ def test_only_the_printed_address_shows_the_messages_of_a_page_that_is_not_share
 
             assert [get_status(path) for path in (url.path, f"{url.path}events")] == [200, 200]
             assert [get_status(path) for path in ("/", "/events", "/guess/")] == [404, 404, 404]
+        finally:
+            live.terminate()
+
+
+def test_the_argument_of_the_browser_leads_to_the_page_only_once(make_cluster, tmp_path):
+    cluster = make_cluster("ticket", 1)
+    cluster.up("--clients", "0")
+    argument = tmp_path / "argument"
+    browser = shlex.join(["sh", "-c", 'echo "$0" >"$1"', "%s", str(argument)])
+    command = [sys.executable, "-m", "votesync_cli", "live"]
+    variables = os.environ | {"BROWSER": browser, "DISPLAY": ":0"}
+    with subprocess.Popen(command, cwd=cluster.directory, env=variables, stdout=subprocess.PIPE, text=True) as live:
+        try:
+            printed = urlsplit(live.stdout.readline().split()[-1])
+            given = urlsplit(until(lambda: argument.exists() and argument.read_text("utf-8").strip(), "the browser starts"))
+
+            def follow():
+                with contextlib.closing(HTTPConnection(given.netloc, timeout=LIMIT)) as connection:
+                    connection.request("GET", given.path)
+                    response = connection.getresponse()
+                    return response.status, response.getheader("Location")
+
+            assert printed.path not in given.path
+            assert not given.fragment
+            assert [follow(), follow()] == [(307, f"{printed.path}#{printed.fragment}"), (410, None)]
         finally:
             live.terminate()
 

@@ -95,7 +95,7 @@ def live(
         else:
             app, on_exit = stack.enter_context(_serve_cluster(global_options, guard, network.build_invitation(guest_url)))
             own_url += f"#key={guard.key}"
-        _announce(global_options, own_url, guest_url, open_browser=open_)
+        _announce(global_options, own_url, guest_url, f"http://127.0.0.1:{bound_port}{guard.ticket_path}" if open_ else "")
         network.serve_page(app, server_socket, on_exit)
     return 0
 
@@ -115,8 +115,8 @@ def render_recorded_page(global_options: GlobalOptions, run: Path) -> str:
         return "".join(render_whole_run(reader, reader.index_votes(), reader.read_saved_verdict()))
 
 
-def _announce(global_options: GlobalOptions, own_url: str, guest_url: str | None, *, open_browser: bool) -> None:
-    """Print the URLs, and open the page if there is a display."""
+def _announce(global_options: GlobalOptions, own_url: str, guest_url: str | None, browser_url: str) -> None:
+    """Print the URLs, and open `browser_url`, if there is one and a display."""
     if global_options.json:
         sys.stdout.write(json.dumps({"url": own_url, "guests": guest_url}) + "\n")
     else:
@@ -125,9 +125,9 @@ def _announce(global_options: GlobalOptions, own_url: str, guest_url: str | None
             sys.stdout.write(f"Guests watch:   {guest_url}\n")
     sys.stdout.flush()
     has_screen = sys.platform in ("win32", "darwin") or "DISPLAY" in os.environ or "WAYLAND_DISPLAY" in os.environ
-    if open_browser and has_screen and not global_options.json:
+    if browser_url and has_screen and not global_options.json:
         browser = TimedAction("program browser")
-        is_open = webbrowser.open(own_url)
+        is_open = webbrowser.open(browser_url)
         browser.log_outcome("started" if is_open else "not found")
     print_progress("Press Ctrl-C to close the page. The cluster keeps running.")
 

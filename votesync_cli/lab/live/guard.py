@@ -24,6 +24,7 @@ class Guard:
     is_shared: bool
     clock: Callable[[], float]
     guests_may_write: bool = True
+    _is_ticket_used: bool = False
     _last_sent: dict[str, float] = field(default_factory=dict)
     _recent_times: list[float] = field(default_factory=list)
 
@@ -33,7 +34,20 @@ class Guard:
 
         The address bar shows it, so it must not reveal the key.
         """
-        return "/" if self.is_shared else f"/{hmac.digest(self.key.encode(), b'path', 'sha256').hex()[:24]}/"
+        return "/" if self.is_shared else f"/{self._derive_secret('path')}/"
+
+    @property
+    def ticket_path(self) -> str:
+        """A path that leads to the presenter's page only once. Other users can read the arguments that a browser is given."""
+        return f"/open-{self._derive_secret('ticket')}"
+
+    def _derive_secret(self, purpose: str) -> str:
+        return hmac.digest(self.key.encode(), purpose.encode(), "sha256").hex()[:24]
+
+    def use_ticket(self) -> bool:
+        """Return whether this is the first request for `ticket_path`."""
+        was_used, self._is_ticket_used = self._is_ticket_used, True
+        return not was_used
 
     def is_same_origin(self, headers: Mapping[str, str]) -> bool:
         """Return whether a request comes from this page, and not from another site or through DNS rebinding.

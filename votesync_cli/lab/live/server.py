@@ -13,7 +13,7 @@ from starlette.concurrency import run_in_threadpool
 from starlette.datastructures import MutableHeaders
 from starlette.exceptions import HTTPException
 from starlette.requests import Request
-from starlette.responses import HTMLResponse, JSONResponse, PlainTextResponse, Response, StreamingResponse
+from starlette.responses import HTMLResponse, JSONResponse, PlainTextResponse, RedirectResponse, Response, StreamingResponse
 from starlette.routing import Mount, Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
@@ -75,11 +75,17 @@ class OriginFilter:
 
 def build_page_app(guard: Guard, render_page: Callable[[], str], live: LiveHandlers | None = None) -> ASGIApp:
     """Return the ASGI application. The page of a recorded run has no `live` handlers."""
+
+    async def open_once(_: Request) -> Response:
+        if not guard.use_ticket():
+            return PlainTextResponse("This address has been used already. Open the one that `votesync live` printed.\n", 410)
+        return RedirectResponse(f"{guard.path}#key={guard.key}" if live else guard.path)
+
     routes = [Route("/", lambda _: HTMLResponse(render_page()))]
     if live:
         routes += live.routes()
     app = Starlette(
-        routes=[Mount(guard.path, routes=routes)],
+        routes=[Route(guard.ticket_path, open_once), Mount(guard.path, routes=routes)],
         exception_handlers={HTTPException: _error_response, VotesyncError: _error_response},
     )
     return OriginFilter(app, guard)
