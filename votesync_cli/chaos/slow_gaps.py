@@ -15,10 +15,15 @@ from votesync_cli.chaos.tracer import Tracer
 from votesync_cli.cluster.project.dependencies import DependencyGraph
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.result import plural
+from votesync_cli.verify.answers import Code, Finding, Question
 from votesync_cli.verify.findings import join_names
 from votesync_cli.verify.run_facts import STILL_WRITING, Ending
 
 _LEASE_LIMITS = "The test used a lease, which sees no reads, no renames, and no writes to a file that stays open."
+_SQLITE = (
+    "the file is an SQLite database, which lets one node write at a time by itself, so the test learns nothing about your lock."
+    " To test that, let the nodes use a plain file"
+)
 
 
 class Coverage(NamedTuple):
@@ -31,6 +36,7 @@ class Coverage(NamedTuple):
     has_file_changed: bool
     names: Mapping[str, str]
     dependencies: DependencyGraph
+    is_database: bool = False
 
     def list_rivals(self) -> list[str]:
         """Return the writers that could write at the same time as another one. If none could, return the busiest writer.
@@ -49,6 +55,20 @@ class Coverage(NamedTuple):
         return Counter() if is_blind else +Counter({node: self.test.tested[node] for node in self.list_rivals()})
 
 
+def list_objections(coverage: Coverage, ending: Ending, last_steps: Sequence[tuple[str, str]]) -> Iterator[Finding]:
+    """Yield what rules a "yes" out although no mistake is proven. The `last_steps` are those of the test's doubt."""
+    tested = coverage.count_tested_writes()
+    untested = sorted(coverage.names.get(node, node) for node in coverage.list_rivals() if node not in tested)
+    if coverage.is_database:
+        yield Finding.of(Question.WRITERS, Code.NO_EVIDENCE, _SQLITE)
+    elif doubt := coverage.test.doubt:
+        yield Finding.of(Question.WRITERS, Code.POSSIBLE_LOSS, describe_doubt(doubt, coverage.names), last_steps)
+    elif tested and untested:
+        remedy = "Raise --for" if ending in STILL_WRITING else "Let each node write several times during the test"
+        text = f"{join_names(untested)} wrote too, but the test held none of those writes. {remedy}"
+        yield Finding.of(Question.WRITERS, Code.TOO_LITTLE_LOAD, text)
+
+
 def list_gaps(coverage: Coverage, project: ComposeProject, delays: Sequence[FaultRecord], ending: Ending) -> Iterator[str]:
     """Yield sentences on what was not tested. The writes come first."""
     tested = coverage.count_tested_writes()
@@ -58,8 +78,6 @@ def list_gaps(coverage: Coverage, project: ComposeProject, delays: Sequence[Faul
         yield f"{'Later writes' if tested else 'Writes'} were not tested. {_explain_untested_writes(coverage, project)}"
     elif not has_finding:
         yield from _list_untested_writers(coverage, project, ending)
-        if coverage.test.doubt:
-            yield f"But {describe_doubt(coverage.test.doubt, coverage.names)}."
         if lease and not project.node_kind.is_built_in:
             yield _LEASE_LIMITS
     if lease and coverage.tracer and coverage.tracer.problem not in ("", lease.problem):

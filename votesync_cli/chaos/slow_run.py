@@ -15,10 +15,11 @@ from votesync_cli.advice import format_command
 from votesync_cli.chaos.accesses import Arrived, Done, Observer, Update
 from votesync_cli.chaos.lease import Lease
 from votesync_cli.chaos.lease_observer import LeaseObserver
+from votesync_cli.chaos.lost_updates import SQLITE_HEADER
 from votesync_cli.chaos.plan import PlannedFault
 from votesync_cli.chaos.run import ActiveFault, ChaosRun, list_known_clients
 from votesync_cli.chaos.slow_findings import describe_finding, list_involved_nodes, list_last_steps
-from votesync_cli.chaos.slow_gaps import Coverage, list_gaps
+from votesync_cli.chaos.slow_gaps import Coverage, list_gaps, list_objections
 from votesync_cli.chaos.slow_machine import BeginDelay, EndDelay, Progress, SlowTest, TwoWriters
 from votesync_cli.chaos.slow_plan import SLOW_KIND, SlowPlan, draw_delays
 from votesync_cli.chaos.slow_stop import TurnHolder
@@ -178,6 +179,7 @@ class SlowRun(ChaosRun):
             has_changed,
             self._name_nodes(),
             self.project.dependencies,
+            self._is_database(),
         )
         tested = coverage.count_tested_writes()
         writes = Counter[str]()
@@ -195,6 +197,7 @@ class SlowRun(ChaosRun):
             turns=test.turn_counter.summarize(has_seen_all=self.starts_nodes and test.has_file_stopped and not self._lease),
             last_write_by_node={} if self._lease else self._written_at,
             gaps=list(list_gaps(coverage, self.project, self.outcomes, ending)),
+            objections=list(list_objections(coverage, ending, self.writers_lines)),
             has_awaited_download=self._has_awaited_download and not (tested or test.finding or self._observer.problem),
             two_writers=self._finding_text,
             is_traced=not self._lease,
@@ -252,9 +255,10 @@ class SlowRun(ChaosRun):
             self._end_delay()
         if finding := self._test.finding:
             self._has_finding = True
-            printed = {node: self._read_printed_lines(node) for node in list_involved_nodes(finding)}
             self._finding_text = describe_finding(finding, self._name_nodes(), self.injected)
-            self.writers_lines = list_last_steps(finding, self._test.history, printed, self._name_nodes())
+        if shown := finding or (self._test.doubt and self._test.doubt.update):
+            printed = {node: self._read_printed_lines(node) for node in list_involved_nodes(shown)}
+            self.writers_lines = list_last_steps(shown, self._test.history, printed, self._name_nodes())
         self.print_news()
         self._check_services()
 
@@ -388,6 +392,11 @@ class SlowRun(ChaosRun):
     def _has_content(self) -> bool:
         """Return whether the file has any content, or the nodes have written some and emptied it again."""
         return bool(self.growth.sizes[-1] or self._test.history.writers)
+
+    def _is_database(self) -> bool:
+        with suppress_and_log(OSError), self.growth.file.open("rb") as file:  # it may be missing
+            return file.read(len(SQLITE_HEADER)) == SQLITE_HEADER
+        return False
 
     def _may_need_content(self) -> bool:
         """Return whether a node may have crashed because its declared file is empty."""

@@ -50,7 +50,7 @@ class TurnCounter:
                 self.counts -= Counter([first.node])
         elif result.operation == "read":
             self._has_readers = True
-            self._has_read |= self._last is not None and self._last.node == result.node
+            self._has_read |= self._last is not None and self._last.program == result.program
         elif is_in_turn:
             earlier = [self._last] if self._last else self._first_contents
             is_overwrite = result.operation == "write" and any(map(result.overwrites, earlier))

@@ -15,6 +15,8 @@ from votesync_cli.verify.findings import join_names
 from votesync_cli.verify.run_facts import STILL_WRITING, ChaosFacts, FileFacts, IdleNode, RunFacts
 
 _HARMLESS_OPENS = "That is correct only if your nodes open the file before their turn, or lock it with flock"
+_WRITE_IN_TURN = "A node may write to this file only within its turn"
+_READ_IN_TURN = "The nodes compute each write from what they have read, so they have to read within their turn"
 _ONE_PERMISSION = "by what the nodes printed, only one had the permission at a time"
 _INEXACT_COUNT = "If your nodes rewrite the file, only the slow test counts their turns, and it may not have seen all"
 _NOTHING_WRITTEN = "the nodes have written nothing to the file"
@@ -415,6 +417,8 @@ def check_writers(facts: RunFacts) -> Findings:
     chaos = facts.chaos
     if chaos and chaos.two_writers:
         yield _judge_two_writers(facts.file, chaos)
+    elif chaos and chaos.objections:
+        yield from chaos.objections
     elif chaos and chaos.delays_writes and (shortage := _describe_shortage(facts, chaos)):
         yield on_writers(Code.TOO_LITTLE_LOAD, shortage)
     else:
@@ -424,9 +428,9 @@ def check_writers(facts: RunFacts) -> Findings:
 def _judge_two_writers(file: FileFacts, chaos: ChaosFacts) -> Finding:
     """Return what the slow test has found. A lease shows only who opens the file, so that needs other evidence."""
     if chaos.is_lost_update:
-        return on_writers(Code.LOST_UPDATE, chaos.two_writers, chaos.last_steps)
+        return on_writers(Code.LOST_UPDATE, f"{chaos.two_writers}. {_READ_IN_TURN}", chaos.last_steps)
     if chaos.is_traced or chaos.proven_writers or file.broken_rules.keys() & {"order", "one-writer"}:
-        return on_writers(Code.TWO_WRITERS, chaos.proven_writers or chaos.two_writers, chaos.last_steps)
+        return on_writers(Code.TWO_WRITERS, f"{chaos.proven_writers or chaos.two_writers}. {_WRITE_IN_TURN}", chaos.last_steps)
     return on_writers(Code.POSSIBLE_TWO_WRITERS, f"{chaos.two_writers}. {_HARMLESS_OPENS}", chaos.last_steps)
 
 

@@ -346,8 +346,17 @@ def test_a_node_that_reads_the_file_which_fresh_has_emptied_may_need_its_old_con
 def test_a_bank_that_reads_before_its_lock_loses_an_update(make_project):
     verdict = run_slow_test(make_project(BANK, STYLE="reads early"), 1)
     assert verdict["reason"] == "lost-update"
-    assert "an update seems lost" in verdict["sentence"]
+    assert "an update is lost" in verdict["sentence"]
     assert any("HELD by the test" in line for line in verdict["violation"])
+
+
+def test_a_health_check_that_reads_the_file_does_not_hide_an_early_read(make_project):
+    directory = make_project(BANK, STYLE="reads early")
+    compose = json.loads((directory / "compose.yml").read_text("utf-8"))
+    for service in compose["services"].values():
+        service["healthcheck"] = {"test": ["CMD", "cat", "/data/value"], "interval": "200ms"}
+    (directory / "compose.yml").write_text(json.dumps(compose), "utf-8")
+    assert run_slow_test(directory, 1)["reason"] == "lost-update"
 
 
 def test_two_traced_writers_fail_and_no_line_calls_that_unchecked(make_project):
@@ -355,7 +364,7 @@ def test_two_traced_writers_fail_and_no_line_calls_that_unchecked(make_project):
     directory = make_project(program, STYLE="no lock", FILE="value", PORTS="")
     for command in ["chaos", "--kinds", "slow", "--for", "600s"], ["verify"]:
         done = votesync(directory, *command, code=1)
-        assert re.search(r"(?m)^FAIL: .*(came to write too|an update seems lost)", done.stdout)
+        assert re.search(r"(?m)^FAIL: .*(came to write too|an update is lost)", done.stdout)
         assert "was not checked" not in done.stdout + done.stderr
 
 

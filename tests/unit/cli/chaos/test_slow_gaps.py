@@ -5,8 +5,10 @@ from types import SimpleNamespace
 
 import pytest
 
+from votesync_cli.chaos.accesses import Done, Update
 from votesync_cli.chaos.lease import Lease
-from votesync_cli.chaos.slow_gaps import Coverage, list_gaps
+from votesync_cli.chaos.lost_updates import Loss
+from votesync_cli.chaos.slow_gaps import Coverage, list_gaps, list_objections
 from votesync_cli.chaos.slow_machine import SlowTest
 from votesync_cli.chaos.slow_plan import SlowPlan, draw_delays
 from votesync_cli.cluster.project.dependencies import COMPLETED, DependencyGraph
@@ -74,7 +76,34 @@ def test_a_writer_that_never_ran_beside_another_one_was_not_compared(writers, jo
 
 
 def test_a_traced_test_of_all_nodes_has_no_gap():
-    assert describe("ab")[1] == ""
+    coverage, gaps = describe("ab")
+    assert gaps == ""
+    assert not list(list_objections(coverage, "finished", ()))
+
+
+def test_a_yes_needs_a_held_write_of_every_node_that_writes():
+    coverage, _ = describe("ab")
+    coverage.test.history.writers.add("c")
+    (objection,) = list_objections(coverage, "writing", ())
+    assert (objection.answer, objection.text) == (
+        "not tested",
+        "c wrote too, but the test held none of those writes. Raise --for",
+    )
+
+
+def test_an_sqlite_database_gets_no_yes():
+    (objection,) = list_objections(describe("ab")[0]._replace(is_database=True), "finished", ())
+    assert objection.answer == "not tested"
+    assert "learns nothing about your lock" in objection.text
+
+
+def test_an_overwrite_of_an_unread_write_is_a_doubt_with_its_last_steps():
+    coverage, _ = describe("ab")
+    unread, write = (Done(1, node, "replace", 1.0, file_size=1, file_text=b"5") for node in "ba")
+    coverage.test.doubt = Loss(Update(write, None, unread, None, unread), 3, is_proven=False)
+    (objection,) = list_objections(coverage, "finished", [("0 s  a", "writes: 5")])
+    assert (objection.answer, objection.lines) == ("probably not", (("0 s  a", "writes: 5"),))
+    assert 'and wrote "5" again. The test saw 3 such overwrites.' in objection.text
 
 
 @pytest.mark.parametrize(("ending", "needs_time"), [("writing", True), ("writing without rounds", True), ("stalled", False)])

@@ -5,6 +5,7 @@ from random import Random
 import pytest
 
 from votesync_cli.chaos.slow_plan import SlowPlan, Write, draw_delays
+from votesync_cli.verify.answers import Code, Finding, Question
 from votesync_cli.verify.outcome import decide_outcome
 from votesync_cli.verify.run_facts import ChaosFacts, IdleNode, RunFacts, RunState, summarize_file
 from votesync_cli.verify.verdict import Report
@@ -54,6 +55,7 @@ OWN = LOCK._replace(messages=0, rounds=0, senders=0, unread_lines=20, has_own_fo
 EMPTIED = OWN._replace(size=0, unread_lines=0, has_own_format=False)
 SLOW = ChaosFacts("writing", "delay", tested=30, clients=3, written=50, minimum=1, required_delays=3, tested_writes=20)
 SLOW = SLOW._replace(delays_writes=True, tested_writers=3)
+DOUBT = Finding.of(Question.WRITERS, Code.POSSIBLE_LOSS, "a overwrote a write of b")
 STALLED = {"ending": "stalled"}
 RUNS = {
     "sorted rounds": (ROUNDS, {}, 0, "passed", "in 20 tested writes of 3 nodes"),
@@ -61,7 +63,14 @@ RUNS = {
     "no lease": (ROUNDS, {"tested_writes": 0, "gaps": ["Not the writes."]}, 3, "no-evidence", "not the writes"),
     "two writers": (LOCK, {"two_writers": "a and b", "tested": 1}, 3, "possible-two-writers", "flock"),
     "two traced writers": (LOCK, {"two_writers": "a and b", "is_traced": True}, 1, "two-writers", "a and b"),
-    "a lost update": (OWN, {"two_writers": "a and b", "is_lost_update": True}, 1, "lost-update", "a and b"),
+    "a lost update": (
+        OWN,
+        {"two_writers": "a and b", "is_lost_update": True},
+        1,
+        "lost-update",
+        "have to read within their turn",
+    ),
+    "an update may be lost": (OWN, {"objections": [DOUBT]}, 3, "possible-loss", "a overwrote"),
     "a coordinator writes all rounds": (ROUNDS, {"tested_writers": 1}, 3, "no-evidence", "no two writers could be compared"),
     "a server writes a file of its own": (OWN, {"tested_writers": 1}, 3, "no-evidence", "no two writers could be compared"),
     "two nodes write a file of their own": (OWN, {"tested_writers": 2}, 0, "passed", "in 20 tested writes of 2 nodes"),
