@@ -13,7 +13,7 @@ from array import array
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from enum import IntEnum
-from itertools import accumulate
+from itertools import accumulate, pairwise
 from math import isfinite
 from pathlib import Path
 from typing import Annotated, Any, NamedTuple
@@ -88,6 +88,9 @@ class Proof(IntEnum):
     EVERY_ATTEMPT = 2  # they are numbered and of one boot, so the block has the time and the node of a recorded attempt
 
 
+_NOTHING, _TEXT, _EVERY_ATTEMPT = map(int, Proof)  # for each line, where looking up a member of an enum is slow
+
+
 @dataclass(slots=True, eq=False)
 class Section:
     """A run of lines of one file with no known gap. If it `is_numbered`, line numbers prove that it has none."""
@@ -159,9 +162,10 @@ class SessionHistory:
         if self._text_ends is None:
             return map(b"%d".__mod__, range(self.first + start, self.first + end))
         ends = self._text_ends
-        return (
-            self._hole_texts.get(index) or bytes(self._text_bytes[ends[index] : ends[index + 1]]) for index in range(start, end)
-        )
+        base = ends[start]
+        part = bytes(self._text_bytes[base : ends[end]])
+        texts = [part[begin - base : stop - base] for begin, stop in pairwise(ends[start : end + 1])]
+        return map(self._hole_texts.get, range(start, end), texts) if self._hole_texts else texts
 
     def sent(self, index: int) -> MessageContent:
         """Return the time and text of a message."""
@@ -211,9 +215,7 @@ class SessionHistory:
     # --- adding events ---
 
     def enter_section(self, section: Section) -> None:
-        """Note in which section the next line is. An answer refers only to an `invoke` of its own section."""
-        if section is self._section:
-            return
+        """Note that the next line is in another section. An answer refers only to an `invoke` of its own section."""
         if section.clock == NO_CLOCK:  # one of the missing lines may be a `begin` after a reboot
             for index in reversed(range(self._section_start, len(self))):
                 if self.was_acked(index):
@@ -296,8 +298,9 @@ class SessionHistory:
             is_numbered = self._section is not None and self._section.is_numbered
             # A power cut may have erased an attempt, and the next `begin` then numbers the lines without a gap.
             is_same_boot = self.clocks[index] == self._clock
-            proof = Proof.EVERY_ATTEMPT if is_numbered and is_same_boot else Proof.TEXT
-            self.proofs[index] = max(self.proofs[index], proof)
+            proof = _EVERY_ATTEMPT if is_numbered and is_same_boot else _TEXT
+            if proof > self.proofs[index]:
+                self.proofs[index] = proof
             self.failed.discard(index)
             if index in self.versions:
                 self.versions[index][-1].acked = True
@@ -332,7 +335,7 @@ class SessionHistory:
         self.invoked.append(mono)
         self.acked.append(NEVER)
         self.clocks.append(self._clock)
-        self.proofs.append(Proof.NOTHING)
+        self.proofs.append(_NOTHING)
 
     def _store_texts(self) -> None:
         """Start to store the texts, because one differs from its sequence number."""
@@ -385,6 +388,7 @@ class Histories:
         self.files: list[str] = []
         self._clock_ids: dict[str, int] = {}  # the id of each clock that has a name
         self._section = Section(NO_CLOCK)
+        self._entered: dict[str, SessionHistory] = {}  # by name: the sessions that have a line in the current section
         self._line = 0  # the number that the current line has if none is missing since the last numbered one
         self._is_trimmed = False  # the client recorded that it removed the lines before the next numbered one
 
@@ -394,7 +398,7 @@ class Histories:
         Raises: OSError.
         """
         self.files.append(str(path))
-        self._section = Section(-len(self.files))
+        self._begin_section(-len(self.files))
         self._line = 0
         self._is_trimmed = False
         with path.open("rb") as stream:
@@ -465,19 +469,25 @@ class Histories:
             self._section.is_numbered = False
             return
         if number != self._line and not self._is_trimmed:
-            self._section = Section(NO_CLOCK)
+            self._begin_section(NO_CLOCK)
         self._line = number
         self._is_trimmed = False
         self._section.is_numbered = True
 
     def _enter_session(self, name: str, first: int) -> SessionHistory:
         """Return the history of a session, ready for the current line. A new one starts with the number `first`."""
-        key = name.encode()
-        session = self.sessions.get(key)
+        session = self._entered.get(name)
         if session is None:
-            session = self.sessions[key] = SessionHistory(key, max(1, first))
-        session.enter_section(self._section)
+            key = name.encode()
+            if key not in self.sessions:
+                self.sessions[key] = SessionHistory(key, max(1, first))
+            session = self._entered[name] = self.sessions[key]
+            session.enter_section(self._section)
         return session
+
+    def _begin_section(self, clock: int) -> None:
+        self._section = Section(clock)
+        self._entered.clear()
 
     def _begin(self, name: str, first: int, event: dict[str, Any]) -> None:
         """Add a `begin` event."""

@@ -60,7 +60,7 @@ class LogOrderChecker:
         """Go to the next line of a node's log, near `offset` of the file. Return False if it repeats the line before."""
         state = self._states.get(event["node"])
         line = event.get("line")
-        if state is not None and event == state.latest:
+        if state is not None and event["ts"] == state.latest["ts"] and event == state.latest:
             return False
         if state is None or event["event"] in _RESETS or is_earlier(event, state.latest):
             state = self._states[event["node"]] = _LogState(event, line if isinstance(line, int) else inf)

@@ -11,7 +11,6 @@ from bisect import bisect_right
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
-from itertools import chain
 from math import inf
 from typing import Any, NamedTuple
 
@@ -29,6 +28,8 @@ from votesync_cli.verify.verdict import FileRepair
 _MAX_TIME = 2**35  # Unix seconds; later times cannot be shown
 _MAX_SECONDS_BETWEEN_PARTS = 0.5  # of one repair
 _MAX_ROUNDS_IN_BALLOT = 65_536  # a frame has 8 MiB, a round more than 128 bytes
+_INVALID_VALUE = (KeyError, TypeError, ValueError, OverflowError)
+_decode_json = msgspec.json.Decoder().decode
 
 
 class LoggedBallot(NamedTuple):
@@ -119,10 +120,10 @@ class VoteIndex:
         if not 0 <= event["node"] < MAX_NODES or not self.order.advance(event, self.written_size):
             return
         self.event_count += 1
-        handler = getattr(self, f"_on_{event['event']}", None)
+        handler = _HANDLERS.get(event["event"])
         if handler is not None:
             try:
-                handler(event)
+                handler(self, event)
             except _InvalidFieldError as error:
                 self.event_count -= 1
                 self.unusable[f"`{error}` of `{event['event']}`"] += 1
@@ -140,10 +141,10 @@ class VoteIndex:
     def _on_members(self, event: Event) -> None:
         """Add a list of members, which is in effect from its own round on."""
         index = _read(event, "round")
-        ids = _read(event, "voters", _parse_nodes)
-        if not ids:
+        nodes = _read(event, "voters", _parse_nodes)
+        if not nodes:
             raise _InvalidFieldError("voters")
-        voters = Voters(len(ids), sum(1 << node for node in ids), _read(event, "term"))
+        voters = Voters(nodes.bit_count(), nodes, _read(event, "term"))
         if index not in self.member_lists or self.member_lists[index].term < voters.term:
             self.member_lists[index] = voters
 
@@ -151,32 +152,26 @@ class VoteIndex:
         self._elected_at[_read(event, "term")] = event["ts"]
 
     def _on_ballot(self, event: Event) -> None:
-        ballot = LoggedBallot(
-            round=_read(event, "round"),
-            digest=_read(event, "digest", str),
-            term=_read(event, "term"),
-            leader=_read(event, "node"),
-            offset=_read(event, "offset"),
-            size=_read(event, "size"),
-            messages=_read(event, "count"),
-        )
+        index = _read(event, "round")
+        digest = _read(event, "digest", str)
+        ballot = LoggedBallot(index, digest, *_read_numbers(event, "term", "node", "offset", "size", "count"))
         self._add_leader(ballot.term, event)
         known = self.ballots.setdefault(ballot.round, [])
         if ballot not in known:
             known.append(ballot)
             self.ballots_by_offset.setdefault(ballot.offset, []).append(ballot)
-            self._add_vote(ballot.round, ballot.digest, ballot.leader)
+            self._add_votes(ballot.round, ballot.digest, 1 << ballot.leader)
 
     def _on_vote(self, event: Event) -> None:
-        first = _read(event, "first")
-        last = _read(event, "round")
+        first, last = _read_numbers(event, "first", "round")
         if not event.get("ok"):
             return
         if not last - _MAX_ROUNDS_IN_BALLOT < first <= last:
             raise _InvalidFieldError("first")
-        vote = ImpliedVote(event["node"], _read(event, "term") if first < last else 0)
-        self._add_vote(last, _read(event, "digest", str), event["node"])
+        term = _read(event, "term") if first < last else 0
+        self._add_votes(last, _read(event, "digest", str), 1 << event["node"])
         for index in range(first, last):
+            vote = ImpliedVote(event["node"], term)
             known = self.implied_votes.setdefault(index, [])
             if vote not in known:
                 known.append(vote)
@@ -184,23 +179,24 @@ class VoteIndex:
     def _on_decided(self, event: Event) -> None:
         index = _read(event, "round")
         digest = _read(event, "digest", str)
-        for node in _read(event, "votes", _parse_nodes):
-            self._add_vote(index, digest, node)
+        if nodes := _read(event, "votes", _parse_nodes):
+            self._add_votes(index, digest, nodes)
         self.decided.setdefault(index, set()).add(digest)
 
     def _on_grant(self, event: Event) -> None:
-        key = _read_grant_key(event)
-        term, index, attempt = key
-        turns = _read(event, "turns", lambda rows: _pack((owner, start, end) for owner, _, start, end in rows))
+        term, index, attempt = _read_numbers(event, "term", "round", "attempt")
+        key = term, index, attempt
+        turns = _read(event, "turns", _pack_granted_turns)
         line_id = hash((event["ts"], str(event.get("mono")), str(event.get("line"))))
-        granted = LoggedGrant(event["node"], _read(event, "turn"), turns, _read(event, "more"), line_id)
+        turn, more = _read_numbers(event, "turn", "more")
+        granted = LoggedGrant(event["node"], turn, turns, more, line_id)
         offset = turns[1]  # where the first turn starts
         self._add_leader(term, event)
         if self.grants.setdefault(key, granted) != granted:
             self.order.add_violation(f"attempt {attempt} of round {index} was granted twice in term {term}", event)
             return
         # A leader logs `written` only for the rounds that it proposed itself.
-        is_own = any(ballot.term == term for ballot in self.ballots.get(index, ()))
+        is_own = term in [ballot.term for ballot in self.ballots.get(index, ())]
         self.order.on_grant(event, key, offset, expects_written=is_own)
 
     def _on_written(self, event: Event) -> None:
@@ -228,21 +224,26 @@ class VoteIndex:
         self._repair_parts.add(_make_repair(event, _read(event, "start"), kept))
 
     def _on_turn(self, event: Event) -> None:
-        key = _read_grant_key(event)
-        writer = event["node"], *key
-        turns = _read(event, "turns", lambda rows: _pack((*writer, number, start, end) for number, start, end in rows))
-        self._turns.extend(turns)
-        last_turns = WrittenTurns(*turns[-len(WrittenTurns._fields) :])
-        self.order.on_turn(event, key, last_turns.start)
+        term, index, attempt = _read_numbers(event, "term", "round", "attempt")
+        numbers: list[int] = []
+        try:
+            for turn, start, end in event["turns"]:
+                numbers += event["node"], term, index, attempt, int(turn), int(start), int(end)
+            self._turns.fromlist(numbers)  # all of them, or none
+        except _INVALID_VALUE as error:
+            raise _InvalidFieldError("turns") from error
+        if not numbers:
+            raise _InvalidFieldError("turns")
+        self.order.on_turn(event, (term, index, attempt), offset=numbers[-2])
 
     def _add_leader(self, term: int, event: Event) -> None:
         leader = self.leaders.setdefault(term, event["node"])
         if leader != event["node"]:
             self.order.add_violation(f"nodes {leader} and {event['node']} both led term {term}", event)
 
-    def _add_vote(self, index: int, digest: str, node: int) -> None:
+    def _add_votes(self, index: int, digest: str, nodes: int) -> None:
         key = (index, digest)
-        self.votes[key] = self.votes.get(key, 0) | 1 << node
+        self.votes[key] = self.votes.get(key, 0) | nodes
 
     # --- queries ---
 
@@ -310,6 +311,9 @@ class VoteIndex:
             yield {"event": "turn", **turns._asdict()}
 
 
+_HANDLERS = {name.removeprefix("_on_"): handler for name, handler in vars(VoteIndex).items() if name.startswith("_on_")}
+
+
 class _InvalidFieldError(Exception):
     """The named field of an event is missing or invalid. Any other error of a handler is a bug of the checker."""
 
@@ -318,26 +322,39 @@ def _read(event: Event, name: str, parse: Callable[[Any], Any] = int) -> Any:
     """Return a field of an event. Raises: _InvalidFieldError."""
     try:
         return parse(event[name])
-    except (KeyError, TypeError, ValueError, OverflowError) as error:
+    except _INVALID_VALUE as error:
         raise _InvalidFieldError(name) from error
 
 
-def _parse_nodes(values: Iterable[Any]) -> set[int]:
-    nodes = set(map(int, values))
-    if not all(0 <= node < MAX_NODES for node in nodes):
-        raise ValueError("no such node")
-    return nodes
-
-
-def _pack(turns: Iterable[Iterable[Any]]) -> array[int]:
-    numbers = array("q", map(int, chain.from_iterable(turns)))
-    if not numbers:
-        raise ValueError("no turn")
+def _read_numbers(event: Event, *names: str) -> list[int]:
+    """Return several fields as integers, which is faster than one `_read` for each. Raises: _InvalidFieldError."""
+    numbers = []
+    try:
+        for name in names:
+            numbers.append(int(event[name]))
+    except _INVALID_VALUE as error:
+        raise _InvalidFieldError(name) from error
     return numbers
 
 
-def _read_grant_key(event: Event) -> GrantKey:
-    return _read(event, "term"), _read(event, "round"), _read(event, "attempt")
+def _parse_nodes(values: Iterable[Any]) -> int:
+    """Return node ids as a bit set."""
+    nodes = 0
+    for value in values:
+        node = int(value)
+        if not 0 <= node < MAX_NODES:
+            raise ValueError("no such node")
+        nodes |= 1 << node
+    return nodes
+
+
+def _pack_granted_turns(rows: Iterable[Any]) -> array[int]:
+    numbers: list[int] = []
+    for owner, _, start, end in rows:
+        numbers += int(owner), int(start), int(end)
+    if not numbers:
+        raise ValueError("no turn")
+    return array("q", numbers)
 
 
 def nodes_in_bit_set(bits: int) -> list[int]:
@@ -352,7 +369,7 @@ def decode_event(line: bytes) -> Event | None:
         return None
     line = line[json_start:]
     try:
-        event: Event = msgspec.json.decode(line)
+        event: Event = _decode_json(line)
         is_event = event["event"] in EVENT_TYPES and isinstance(event["node"], int) and isinstance(event["ts"], (int, float))
     except (KeyError, TypeError):
         return None
@@ -412,15 +429,12 @@ def load_votes(lines: Iterable[bytes]) -> VoteIndex:
     """
     evidence = VoteIndex()
     newest = _NewestCluster()
-    for line in lines:
-        event = decode_event(line)
-        if event is None:
-            continue
+    for event in filter(None, map(decode_event, lines)):
         if event["event"] == "start":
             check_format(f"The vote log of node {event['node']}", event.get("version"), votelog.VERSION)
             newest.on_start(event)
-        elif "round" in event:
-            newest.first_round_times.setdefault(event["node"], event["ts"])
+        elif event["node"] not in newest.first_round_times and "round" in event:
+            newest.first_round_times[event["node"]] = event["ts"]
         evidence.add(event)
         if newest.recreated_at:
             newest.add(event)
