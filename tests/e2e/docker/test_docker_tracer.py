@@ -38,11 +38,11 @@ handled = []
 signal.signal(signal.SIGUSR1, lambda *_: handled.append(1))
 inbox = socket.socket(type=socket.SOCK_DGRAM)
 inbox.setsockopt(socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", 9999, 0))
-while ctypes.CDLL(None, use_errno=True).recv(inbox.fileno(), None, 0, 0):
-    with open("/data/errors", "a") as log:
+receive = ctypes.CDLL(None, use_errno=True).recv
+with open("/data/errors", "a", buffering=1) as log:
+    while receive(inbox.fileno(), None, 0, 0):
         print(f"{errno.errorcode.get(ctypes.get_errno())}, handled: {bool(handled)}", file=log)
 """
-CALL_OF_RECV = 45  # on x86-64
 BANK = """
 import fcntl, os, pathlib, time
 balance = pathlib.Path("/data/value")
@@ -204,8 +204,8 @@ def test_only_a_signal_with_a_handler_interrupts_a_blocked_recv(make_project):
     log = directory / "data/errors"
 
     def await_recv():
-        call = Path("/proc", inspect_node(directory, "State.Pid"), "syscall")
-        until(lambda: call.read_text("ascii").startswith(f"{CALL_OF_RECV} "), "the node waits in recv")
+        status = Path("/proc", inspect_node(directory, "State.Pid"), "status")
+        until(lambda: log.exists() and "State:\tS" in status.read_text("utf-8"), "the node waits in recv")
 
     votesync(directory, "up", "--no-wait")
     await_recv()
@@ -213,7 +213,7 @@ def test_only_a_signal_with_a_handler_interrupts_a_blocked_recv(make_project):
         until(lambda: all(list_tracers(directory.name)), "both nodes are traced")
         for command in ["pause"], ["unpause"], ["kill", "--signal=WINCH"], ["kill", "--signal=USR1"]:
             docker(*command, inspect_node(directory, "Id"))
-        until(lambda: log.exists() and "True" in log.read_text("utf-8"), "the handler has run")
+        until(lambda: "True" in log.read_text("utf-8"), "the handler has run")
         assert tracer.read_events(0.01) == []
     await_recv()
     assert log.read_text("utf-8") == "EINTR, handled: True\n"
