@@ -20,6 +20,10 @@ from votesync_cli.verify.findings import join_names
 from votesync_cli.verify.run_facts import STILL_WRITING, Ending
 
 _LEASE_LIMITS = "The test used a lease, which sees no reads, no renames, and no writes to a file that stays open."
+_MISSED_CHANGE = (
+    "the file changed without a call that the test has traced, so a writer went untested."
+    " Let nothing but the nodes' own programs change the file during the test"
+)
 _SQLITE = (
     "the file is an SQLite database, which lets one node write at a time by itself, so the test learns nothing about your lock."
     " To test that, let the nodes use a plain file"
@@ -37,6 +41,11 @@ class Coverage(NamedTuple):
     names: Mapping[str, str]
     dependencies: DependencyGraph
     is_database: bool = False
+
+    @property
+    def has_missed_change(self) -> bool:
+        """Whether the file has changed without a traced call."""
+        return bool(self.tracer and self.tracer.has_missed_change)
 
     def list_rivals(self) -> list[str]:
         """Return the writers that could write at the same time as another one. If none could, return the busiest writer.
@@ -61,6 +70,8 @@ def list_objections(coverage: Coverage, ending: Ending, last_steps: Sequence[tup
     untested = sorted(coverage.names.get(node, node) for node in coverage.list_rivals() if node not in tested)
     if coverage.is_database:
         yield Finding.of(Question.WRITERS, Code.NO_EVIDENCE, _SQLITE)
+    elif coverage.has_missed_change:
+        yield Finding.of(Question.WRITERS, Code.NO_EVIDENCE, _MISSED_CHANGE)
     elif doubt := coverage.test.doubt:
         yield Finding.of(Question.WRITERS, Code.POSSIBLE_LOSS, describe_doubt(doubt, coverage.names), last_steps)
     elif tested and untested:
@@ -78,16 +89,21 @@ def list_gaps(coverage: Coverage, project: ComposeProject, delays: Sequence[Faul
         yield f"{'Later writes' if tested else 'Writes'} were not tested. {_explain_untested_writes(coverage, project)}"
     elif not has_finding:
         yield from _list_untested_writers(coverage, project, ending)
-        if lease and not project.node_kind.is_built_in:
-            yield _LEASE_LIMITS
-    if lease and coverage.tracer and coverage.tracer.problem not in ("", lease.problem):
-        yield coverage.tracer.problem
     if reasons := [delay.skipped for delay in delays if delay.skipped]:
         yield f"{plural(len(reasons), 'pause')} failed: {reasons[0]}"
     if count := coverage.test.plan.count_long_delays():
         remedy = f"let the {'clients send' if project.clients else 'nodes write'} more"
         remedy = "raise --for" if ending in STILL_WRITING else remedy
         yield f"The test ended before {count} of its longer delays. To get those too, {remedy}."
+
+
+def describe_lease(coverage: Coverage, project: ComposeProject) -> str:
+    """Return sentences on why the user's nodes were not traced to the end, and what was used instead; "" if they were."""
+    lease = coverage.lease
+    if not lease or project.node_kind.is_built_in:
+        return ""
+    reason = coverage.tracer.problem if coverage.tracer else ""
+    return f"{reason} {'' if lease.problem and not lease.was_held else _LEASE_LIMITS}".strip()
 
 
 def _list_untested_writers(coverage: Coverage, project: ComposeProject, ending: Ending) -> Iterator[str]:

@@ -19,7 +19,7 @@ from votesync_cli.chaos.lost_updates import SQLITE_HEADER
 from votesync_cli.chaos.plan import PlannedFault
 from votesync_cli.chaos.run import ActiveFault, ChaosRun, list_known_clients
 from votesync_cli.chaos.slow_findings import describe_finding, list_involved_nodes, list_last_steps
-from votesync_cli.chaos.slow_gaps import Coverage, list_gaps, list_objections
+from votesync_cli.chaos.slow_gaps import Coverage, describe_lease, list_gaps, list_objections
 from votesync_cli.chaos.slow_machine import BeginDelay, EndDelay, Progress, SlowTest, TwoWriters
 from votesync_cli.chaos.slow_plan import SLOW_KIND, SlowPlan, draw_delays
 from votesync_cli.chaos.slow_stop import TurnHolder
@@ -42,8 +42,8 @@ from votesync_cli.verify.verdict import Report
 
 _POLL_S = 0.01
 _CHECK_INTERVAL_S = 1.0  # between two checks of the services and the file
-_LIST_INTERVAL_S = 0.1  # between two lists of the containers while they are being created
-_UNSEEN_CHANGES = 3  # of the file without a traced write; a program may be quicker than the tracer once or twice
+_LIST_INTERVAL_S = 0.05  # between two lists of the containers while they are being created; a start takes longer
+_UNSEEN_CHANGES = 3  # of the file without a traced write; nodes that run already may write before the tracer has attached
 _KEPT_LINES = 200  # that a node has printed; it goes on printing after a finding
 _EMPTY_FILE_HINT = "The nodes have to be able to start with an empty file."
 
@@ -185,6 +185,7 @@ class SlowRun(ChaosRun):
         writes = Counter[str]()
         for node, count in test.turns.items():
             writes[node.partition("#")[0]] += count
+        is_all_traced = not (self._lease or coverage.has_missed_change)
         facts = super().gather_facts(file, ending, under_load)
         return facts._replace(
             tested=self._count_tested_faults(),
@@ -194,13 +195,14 @@ class SlowRun(ChaosRun):
             tested_writes=tested.total(),
             tested_writers=len(tested),
             writes_by_node=dict(writes),
-            turns=test.turn_counter.summarize(has_seen_all=self.starts_nodes and test.has_file_stopped and not self._lease),
-            last_write_by_node={} if self._lease else self._written_at,
+            turns=test.turn_counter.summarize(has_seen_all=self.starts_nodes and test.has_file_stopped and is_all_traced),
+            last_write_by_node=self._written_at if is_all_traced else {},
             gaps=list(list_gaps(coverage, self.project, self.outcomes, ending)),
             objections=list(list_objections(coverage, ending, self.writers_lines)),
             has_awaited_download=self._has_awaited_download and not (tested or test.finding or self._observer.problem),
             two_writers=self._finding_text,
             is_traced=not self._lease,
+            lease_note=describe_lease(coverage, self.project),
             is_lost_update=isinstance(test.finding, Update),
             has_started_nodes=self.starts_nodes,
             last_steps=self.writers_lines,
@@ -230,7 +232,7 @@ class SlowRun(ChaosRun):
         has_image = not containers or containers.has_image(self.project.python_image)
         self._has_awaited_download = not (has_image or self.starts_nodes)
         if containers and not self.project.node_kind.is_built_in:
-            self._observer = self._tracer = Tracer(containers, self.project, self.seed)
+            self._observer = self._tracer = Tracer(containers, self.project, self.seed, precedes_nodes=self.starts_nodes)
         if not self._tracer or self._tracer.problem:
             self._take_lease()
 
@@ -281,10 +283,12 @@ class SlowRun(ChaosRun):
         if self._lease or not (tracer and self.engine.containers):
             return
         if len(self.growth.sizes) > _UNSEEN_CHANGES + 1 and not self._written_at:
+            tracer.has_missed_change = True
             tracer.give_up("the file changes without a call that the tracer sees")
         if tracer.problem:
             for call in self._test.list_open_calls():
                 self._handle_event(Done(call.call, call.node, None, call.at))
+            self._test.tested.clear()  # the lease may hold none of the later writes, as with a file that stays mapped
             self._take_lease()
         elif self.read_time() > self._listed_at + (_CHECK_INTERVAL_S if self._has_started.is_set() else _LIST_INTERVAL_S):
             tracer.follow_containers(name_traced_containers(self.engine.containers, self.project))

@@ -413,7 +413,13 @@ def _explain_doubtful_count(facts: RunFacts) -> str:
 
 
 def check_writers(facts: RunFacts) -> Findings:
-    """Yield two writers that were seen, or else how well the run would have shown them."""
+    """Yield two writers that were seen, or else how well the run would have shown them. A lease is named in any case."""
+    note = facts.chaos.lease_note.removesuffix(".") if facts.chaos else ""
+    for finding in _find_writers(facts):
+        yield finding._replace(text=f"{finding.text}. {note}") if note else finding
+
+
+def _find_writers(facts: RunFacts) -> Findings:
     chaos = facts.chaos
     if chaos and chaos.two_writers:
         yield _judge_two_writers(facts.file, chaos)

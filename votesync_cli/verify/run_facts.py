@@ -142,6 +142,7 @@ class ChaosFacts(NamedTuple):
     last_write_by_node: Mapping[str, float] = {}  # by service, in Unix time; empty unless every write was seen
     has_awaited_download: bool = False  # no write was tested, and the nodes ran while an image for the test was pulled
     is_traced: bool = False  # each read and write was seen; otherwise, a lease has shown who opened the file
+    lease_note: str = ""  # sentences, if the user's nodes were not traced to the end
     is_lost_update: bool = False  # that is what `two_writers` says
     has_started_nodes: bool = False
     last_steps: Sequence[tuple[str, str]] = ()  # of the `two_writers`: the time and the node, and what it did

@@ -8,7 +8,7 @@ import pytest
 from votesync_cli.chaos.accesses import Done, Update
 from votesync_cli.chaos.lease import Lease
 from votesync_cli.chaos.lost_updates import Loss
-from votesync_cli.chaos.slow_gaps import Coverage, list_gaps, list_objections
+from votesync_cli.chaos.slow_gaps import Coverage, describe_lease, list_gaps, list_objections
 from votesync_cli.chaos.slow_machine import SlowTest
 from votesync_cli.chaos.slow_plan import SlowPlan, draw_delays
 from votesync_cli.cluster.project.dependencies import COMPLETED, DependencyGraph
@@ -56,7 +56,6 @@ def test_a_lease_tests_no_write_on_a_kernel_that_shows_only_one_waiter(kernel, c
         pytest.param("", {"has_file_changed": False}, "No container wrote to visits.log.", id="no writer"),
         pytest.param("", {"kernel": "6.1", "turns": "a"}, "may only have set the file up.", id="an open was held"),
         pytest.param("", {"kernel": "6.1"}, "The test ended before it could hold one.", id="no open was held"),
-        pytest.param("ab", {"kernel": "6.1"}, "a lease, which sees no reads", id="a pass with a lease"),
     ],
 )
 def test_a_gap_has_its_reason(writers, options, words):
@@ -73,6 +72,19 @@ def test_a_gap_has_its_reason(writers, options, words):
 )
 def test_a_writer_that_never_ran_beside_another_one_was_not_compared(writers, jobs, tested):
     assert describe(writers, jobs=jobs)[0].count_tested_writes() == tested
+
+
+def test_a_change_to_the_lease_is_named_with_its_reason():
+    coverage = describe("ab", kernel="6.1")[0]._replace(tracer=SimpleNamespace(problem="A node uses mmap."))
+    assert describe_lease(coverage, PROJECT).startswith("A node uses mmap. The test used a lease, which sees no reads")
+    assert describe_lease(coverage._replace(lease=None), PROJECT) == ""
+
+
+def test_a_change_without_a_traced_call_rules_out_a_yes():
+    coverage = describe("ab")[0]._replace(tracer=SimpleNamespace(has_missed_change=True))
+    (objection,) = list_objections(coverage, "finished", ())
+    assert objection.answer == "not tested"
+    assert objection.text.startswith("the file changed without a call that the test has traced")
 
 
 def test_a_traced_test_of_all_nodes_has_no_gap():

@@ -62,6 +62,9 @@ RUNS = {
     "a lock": (LOCK, {}, 0, "passed", "in 20 tested writes of 3 nodes"),
     "no lease": (ROUNDS, {"tested_writes": 0, "gaps": ["Not the writes."]}, 3, "no-evidence", "not the writes"),
     "two writers": (LOCK, {"two_writers": "a and b", "tested": 1}, 3, "possible-two-writers", "flock"),
+    "a pass with a lease": (LOCK, {"lease_note": "It used a lease."}, 0, "passed", "It used a lease"),
+    "a finding with a lease": (LOCK, {"two_writers": "a, b", "lease_note": "A lease."}, 3, "possible-two-writers", "A lease"),
+    "too few delays with a lease": (LOCK, {"tested": 1, "lease_note": "A lease."}, 3, "too-little-load", "A lease"),
     "two traced writers": (LOCK, {"two_writers": "a and b", "is_traced": True}, 1, "two-writers", "a and b"),
     "a lost update": (
         OWN,
