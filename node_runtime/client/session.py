@@ -103,7 +103,7 @@ class Session:
 
     `writer` is a random number that identifies this writer. With it, the session chooses its own numbers and name: it
     continues at the end of a log that was replaced, and leaves a name that another writer uses. It also moves to the leader,
-    unless `follows_leader` is false. With `writer` or `match_time`, a message with another time is another writer's.
+    unless `follows_leader` is false. A message with another time then counts as another writer's.
 
     With `needs_offsets`, each message learns its offset. A node that cannot tell those of a batch gets one request per message.
     """
@@ -119,7 +119,6 @@ class Session:
         patience_s: float = 0.0,
         writer: int | None = None,
         follows_leader: bool = True,
-        match_time: bool = False,
         needs_offsets: bool = False,
     ) -> None:
         self.name = name
@@ -145,7 +144,7 @@ class Session:
         self._silence_s = silence_s
         self._writer = writer
         self._follows_leader = follows_leader and writer is not None
-        self._match_time = match_time or writer is not None
+        self._match_time = writer is not None
         self._needs_offsets = needs_offsets
         self._is_name_shared = False  # the session is renamed as soon as the outcome of all sent messages is known
         self._displaced: list[Message] = []  # another writer got their numbers; they are sent again after the renaming

@@ -18,14 +18,14 @@ import sys
 import time
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
 from typing import Any, TypeVar
 
 from node_runtime.client.async_driver import ask_last_seq
-from node_runtime.client.client import Ack, Client, OutcomeUnknownError
+from node_runtime.client.client import Client, OutcomeUnknownError
 from node_runtime.client.credentials import NO_CREDENTIALS, Credentials
 from node_runtime.client.history import History, SessionProgress, now_mono, read_events, read_progress
 from node_runtime.client.name_lock import NameLock
+from node_runtime.client.session import Message
 from node_runtime.errors import ClientProtocolError, ConfigError, NodeError
 from node_runtime.load.common_start import PATIENCE_S, begin_together, take_group_size
 from node_runtime.load.histogram import Histogram
@@ -53,9 +53,9 @@ class Latencies:
         """Record that message `seq` was posted."""
         self.started[seq] = now_mono()
 
-    def stop(self, ack: Ack) -> None:
+    def stop(self, message: Message) -> None:
         """Record that a message was acknowledged."""
-        begun = self.started.pop(ack.seq, None)
+        begun = self.started.pop(message.seq, None)
         if begun is not None:
             self.times.add(max(0, now_mono() - begun))
 
@@ -99,14 +99,6 @@ class SendSchedule:
         due = self.due
         self.due += interval
         return due - now
-
-
-class _DemoClient(Client):
-    """A client that declares itself to its node, so that the nodes need no list of the project's clients."""
-
-    async def start(self) -> None:
-        self._session.is_demo = True
-        await super().start()
 
 
 async def run_batch(
@@ -187,23 +179,10 @@ async def _send_batch(
     report: Callable[[dict[str, object]], None],
     credentials: Credentials,
 ) -> bool:
-    client = _DemoClient(
-        [address for _, address in config.nodes],
-        config.session,
-        nodes=[node for node, _ in config.nodes],
-        window=config.in_flight,
-        history=history,
-        last_seq=progress.acked,
-        invoked=progress.invoked,
-        silence_s=config.answer_timeout,
-        on_ack=latencies.stop,
-        on_silence=partial(_report_silent_node, config),
-        cluster=config.cluster,
-        credentials=credentials,
-    )
+    client = Client(config, history, progress, credentials, latencies.stop)
     started = now_mono()
     failed = 0
-    await client.start()
+    client.start()
     try:
         if config.clients > 1:
             await run_until_stopped(stop, _await_other_clients(client, config, progress))
@@ -220,14 +199,6 @@ async def _send_batch(
         outcome = {"acked": client.acked, "unknown": unknown, "of": progress.last - progress.acked, "complete": complete}
         report({"event": "done", "session": config.session, **outcome, **_speed_fields(client.acked, started, latencies)})
     return complete
-
-
-def _report_silent_node(config: LoadConfig, node: int) -> None:
-    """Say why the messages of this client may now be written by another node than its own."""
-    sys.stderr.write(
-        f"client {config.session}: no answer from node {node} within {config.answer_timeout:g} s, so the message is sent again,"
-        " perhaps to another node. The variable ANSWER_TIMEOUT sets that time.\n"
-    )
 
 
 async def _await_other_clients(client: Client, config: LoadConfig, progress: SessionProgress) -> None:
@@ -324,9 +295,7 @@ def main(argv: Sequence[str]) -> int:
             request_full_speed(LoadConfig.from_env(os.environ))
             return 0
         if argv:
-            raise ConfigError(
-                "arguments", " ".join(argv), f"nothing, {FULL_SPEED}, or: send [--node HOST:PORT …] [--session NAME]"
-            )
+            raise ConfigError("arguments", " ".join(argv), f"nothing, or {FULL_SPEED}")
         config = LoadConfig.from_env(os.environ)
         credentials = Credentials.from_env(os.environ)
         with _lock_session(config):

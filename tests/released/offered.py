@@ -17,7 +17,6 @@ MODULES = ("votesync_cli.lab.cluster", "votesync_cli.lab.pytest_plugin", "votesy
 NAMES = (  # what the page imports, and what no annotation names: the parts of a page, and `Load.clients`
     "votesync_cli:Cluster",
     "votesync_cli.lab.cluster_settings:ClusterSettings",
-    "node_runtime.client.client:Client",
     "node_runtime.client.credentials:read_access",
     "votesync_cli.result:Table",
     "node_runtime.protocol.config:LoadConfig",
@@ -44,7 +43,7 @@ CLIENT = (
     "ReadDenied",
 )
 # Members that the library's own parts call on each other. They have no underscore, but no page has ever named them.
-UNDOCUMENTED = {"AsyncLog": {"writer", "locator"}, "Client": {"is_connected"}}
+UNDOCUMENTED = {"AsyncLog": {"writer", "locator"}}
 OURS = ("votesync.", "votesync_cli.", "node_runtime.")
 
 

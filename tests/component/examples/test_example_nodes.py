@@ -14,12 +14,12 @@ from typing import Any
 
 import pytest
 
-from node_runtime.client.client import Client
 from node_runtime.client.history import History
 from node_runtime.protocol.config import Address
 from tests.support.example_nodes import EXAMPLES, environment, load
 from tests.support.files import find_files
 from tests.support.ports import free_ports
+from tests.support.session_client import SessionClient
 from tests.support.waiting import eventually, run
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
@@ -51,7 +51,7 @@ class Nodes:
         name = f"c{node}"
         history = History(self.shared / "history" / f"{name}.jsonl", name)
         history.begin(1, messages)
-        async with Client([self.addresses[node]], name, nodes=[node], history=history, window=in_flight) as client:
+        async with SessionClient([self.addresses[node]], name, nodes=[node], history=history, in_flight=in_flight) as client:
             for number in range(1, messages + 1):
                 await client.post(str(number))
             await client.drain()

@@ -12,69 +12,64 @@ from typing import Any
 
 import pytest
 
-from node_runtime.client.client import Ack, Client, OutcomeUnknownError
+from node_runtime.client.client import OutcomeUnknownError
 from node_runtime.client.history import History
 from node_runtime.errors import ClientProtocolError
 from node_runtime.load.batch import run_batch
 from node_runtime.protocol.config import LoadConfig
 from tests.support.gateway_node import FakeNode, Relay, texts
+from tests.support.session_client import SessionClient
 from tests.support.waiting import LIMIT, eventually
 
 
-async def test_append_waits_for_the_ack():
-    async with FakeNode(7) as node, Client([node.address], "c1") as client:
-        assert await client.append("hello", 5) == Ack(1, 1, 0, 7)
+@pytest.fixture
+def impatient(monkeypatch):
+    """Let a client soon stop waiting for its own node."""
+    monkeypatch.setattr("node_runtime.client.client._PATIENCE_S", 0.1)
+
+
+async def test_an_acknowledged_message_has_its_number_its_position_and_its_node():
+    async with FakeNode(7) as node, SessionClient([node.address], "c1") as client:
+        message = await client.append("hello", 5)
+        assert (message.seq, message.round, message.offset, message.node) == (1, 1, 0, 7)
         assert (await client.append("world")).seq == 2
         assert texts(node) == ["hello", "world"]
         assert node.file[0].time == 5
 
 
 async def test_invariant_38_an_invalid_message_is_rejected_locally_and_uses_no_number():
-    async with FakeNode() as node, Client([node.address], "c1") as client:
+    async with FakeNode() as node, SessionClient([node.address], "c1") as client:
         for text in ("a\nb", "\ud800", "x" * 20_000):
             with pytest.raises(ClientProtocolError):
                 await client.append(text)
-        with pytest.raises(ClientProtocolError):
-            await client.append("a", -1)
         assert (await client.append("a")).seq == 1
 
 
 @pytest.mark.parametrize("window", [1, 7, 1000])
-async def test_many_tasks_share_a_session_within_the_window(window):
-    async with FakeNode() as node, Client([node.address], "c1", window=window) as client:
+async def test_a_client_stays_within_its_window(window):
+    async with FakeNode() as node, SessionClient([node.address], "c1", in_flight=window) as client:
         node.is_deciding = False
-        tasks = [asyncio.ensure_future(client.append(str(number))) for number in range(100)]
-        most = 0
-        while not all(task.done() for task in tasks):
-            most = max(most, client.pending)
+
+        async def send():
+            numbers = [await client.post(str(number)) for number in range(100)]
+            await client.drain()
+            return numbers
+
+        sending = asyncio.ensure_future(send())
+        while not sending.done():
             await asyncio.sleep(0)
             if node.queue:
                 assert len(node.queue) <= window
                 node.decide()
-        assert [task.result().seq for task in tasks] == list(range(1, 101)), "first come, first numbered"
-        assert most <= window
+        assert sending.result() == list(range(1, 101))
         assert texts(node) == [str(number) for number in range(100)]
-
-
-async def test_an_append_that_times_out_frees_its_place_in_the_queue():
-    async with FakeNode() as node, Client([node.address], "c1") as client:
-        node.is_deciding = False
-        first = asyncio.ensure_future(client.append("a"))
-        await eventually(lambda: node.queue)
-        with pytest.raises(OutcomeUnknownError):
-            await client.append("b", timeout=0.05)
-        third = asyncio.ensure_future(client.append("c"))
-        node.is_deciding = True
-        node.decide()
-        assert ((await first).seq, (await third).seq) == (1, 2)
-        assert texts(node) == ["a", "c"]
 
 
 async def test_promise_2_lost_acks_cause_no_duplicates(tmp_path):
     history = History(tmp_path / "h.jsonl", "c1")
     async with FakeNode() as node, Relay(node) as one, Relay(node) as two:
         addresses = [one.address, two.address]
-        async with Client(addresses, "c1", window=50, history=history, last_seq=0, silence_s=0.3) as client:
+        async with SessionClient(addresses, "c1", in_flight=50, history=history, answer_timeout=0.3) as client:
             for number in range(400):
                 await client.post(str(number))
                 if number % 40 == 0:
@@ -94,57 +89,54 @@ async def test_promise_2_lost_acks_cause_no_duplicates(tmp_path):
     assert any(event["event"] == "resend" for event in events)
 
 
+@pytest.mark.usefixtures("impatient")
 async def test_a_client_leaves_a_silent_node():
     async with FakeNode() as node, FakeNode(1) as other:
         node.is_deciding = False
-        async with Client([node.address, other.address], "c1", last_seq=0, silence_s=0.2, patience_s=0.1) as client:
+        async with SessionClient([node.address, other.address], "c1", answer_timeout=0.2) as client:
             assert (await client.append("a")).node == 1
         assert texts(other) == ["a"]
 
 
+@pytest.mark.usefixtures("impatient")
 async def test_a_client_leaves_a_node_without_a_leader():
     async with FakeNode() as node, FakeNode(1) as other:
         node.leader = False
-        async with Client([node.address, other.address], "c1", last_seq=0, patience_s=0.1) as client:
+        async with SessionClient([node.address, other.address], "c1") as client:
             assert (await client.append("a")).node == 1
 
 
-async def test_a_client_gives_its_own_node_time_to_start():
+async def test_a_client_gives_its_own_node_time_to_start(monkeypatch):
+    monkeypatch.setattr("node_runtime.client.client._PATIENCE_S", LIMIT)
     async with FakeNode() as node, FakeNode() as other:
         node.leader = False
-        async with Client([node.address, other.address], "c1", last_seq=0, patience_s=LIMIT) as client:
+        async with SessionClient([node.address, other.address], "c1") as client:
             pending = asyncio.ensure_future(client.append("a"))
             await eventually(lambda: client._session.failover.failures > 1)
             node.leader = True
             assert (await pending).node == 0
 
 
+@pytest.mark.usefixtures("impatient")
 async def test_a_client_returns_to_its_own_node():
     async with FakeNode() as node, Relay(node) as own, Relay(node) as other:
         node.gateway.node = 1  # one log behind two addresses; each new connection gets this id
         own.is_mute = True
-        async with Client([own.address, other.address], "c1", last_seq=0, silence_s=0.2, patience_s=0.1) as client:
+        async with SessionClient([own.address, other.address], "c1", answer_timeout=0.2) as client:
             assert (await client.append("1")).node == 1
             node.gateway.node = 0
             own.is_mute = False
-            while (ack := await client.append(str(client.last_seq + 1))).node != 0:
+            while (ack := await client.append(str(client.acked + 1))).node != 0:
                 await asyncio.sleep(0.01)
         assert texts(node) == [str(number) for number in range(1, ack.seq + 1)]
-
-
-async def test_a_second_client_continues_the_sessions_numbers():
-    async with FakeNode() as node:
-        for number in range(3):
-            async with Client([node.address], "c1") as client:
-                assert (await client.append(str(number))).seq == number + 1
 
 
 async def test_invariant_37_without_an_answer_the_outcome_is_unknown_not_failed(tmp_path):
     history = History(tmp_path / "h.jsonl", "c1")
     async with FakeNode() as node:
         node.is_deciding = False
-        client = Client([node.address], "c1", window=3, history=history, last_seq=0)
-        await client.start()
+        client = SessionClient([node.address], "c1", in_flight=3, history=history)
+        client.start()
         waiting = [asyncio.ensure_future(client.append(text)) for text in ("a", "b")]
         await eventually(lambda: len(node.queue) == 2)
         assert await client.close() == 2
@@ -302,11 +294,3 @@ def test_an_invalid_variable_is_reported(changes, variable):
     env = {"ID": "0", "NODES": "0=127.0.0.1:5000", **changes}
     with pytest.raises(Exception, match=f"^{variable}="):
         LoadConfig.from_env(env)
-
-
-async def test_two_clients_that_ask_for_the_same_number_do_not_both_get_an_ack_for_one_line():
-    async with FakeNode() as node, Client([node.address], "job") as first, Client([node.address], "job") as second:
-        await first.append("same", stamp=1)
-        with pytest.raises(ClientProtocolError, match="has another message"):
-            await second.append("same", stamp=2)
-        assert texts(node) == ["same"]

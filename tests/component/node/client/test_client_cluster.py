@@ -5,15 +5,16 @@ import asyncio
 import pytest
 
 from node_runtime.client.async_driver import ask_last_seq
-from node_runtime.client.client import Client
 from tests.support.gateway_node import FakeNode, texts
+from tests.support.session_client import SessionClient
 from tests.support.waiting import eventually
 
 
-async def test_promise_1_a_node_of_another_cluster_at_a_dead_nodes_address_gets_no_messages():
+async def test_promise_1_a_node_of_another_cluster_at_a_dead_nodes_address_gets_no_messages(monkeypatch):
+    monkeypatch.setattr("node_runtime.client.client._PATIENCE_S", 0.1)
     async with FakeNode(cluster="other") as other_node, FakeNode(1, cluster="mine") as node:
         addresses = [other_node.address, node.address]
-        async with Client(addresses, "c1", last_seq=0, patience_s=0.1, cluster="mine") as client:
+        async with SessionClient(addresses, "c1", cluster="mine") as client:
             assert (await client.append("a")).node == 1
         assert (texts(other_node), texts(node)) == ([], ["a"])
         assert set(other_node.refused) == {"wrong_cluster"}
@@ -29,7 +30,7 @@ async def test_a_client_ignores_the_numbers_of_another_cluster():
 
 
 async def test_a_client_without_a_cluster_name_is_served_by_any_node():
-    async with FakeNode(cluster="other") as node, Client([node.address], "c1") as client:
+    async with FakeNode(cluster="other") as node, SessionClient([node.address], "c1") as client:
         assert (await client.append("a")).seq == 1
     assert node.refused == []
 

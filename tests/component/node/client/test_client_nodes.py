@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import signal
 
-from node_runtime.client.client import Ack, Client
 from node_runtime.load.batch import run_batch
 from node_runtime.net import admin_client
 from node_runtime.protocol.blocks import SEPARATOR, native_body
 from node_runtime.protocol.config import LoadConfig
 from tests.support.nodes import Nodes
+from tests.support.session_client import SessionClient
 
 
 def read_blocks(cluster: Nodes) -> list[bytes]:
@@ -21,10 +21,10 @@ def read_blocks(cluster: Nodes) -> list[bytes]:
 
 
 async def test_promises_1_and_2_acknowledged_messages_are_written_once_while_nodes_are_killed(tmp_path):
-    acks: list[Ack] = []
     with Nodes(tmp_path, 3) as cluster:
         cluster.start_all()
-        async with Client(cluster.addresses, "c1", window=8, last_seq=0, on_ack=acks.append) as client:
+        async with SessionClient(cluster.addresses, "c1", in_flight=8) as client:
+            acks = client.acks
             for number in range(1, 901):
                 await client.post(f"m{number}", number)
                 if number in (300, 600):

@@ -6,11 +6,11 @@ import shutil
 import pytest
 
 import votesync
-from node_runtime.client.client import Client
 from node_runtime.client.history import History
 from node_runtime.client.name_lock import NameLock
 from tests.support.gateway_node import FakeNode
 from tests.support.ports import free_port
+from tests.support.session_client import SessionClient
 from tests.support.waiting import LIMIT, eventually
 
 
@@ -121,8 +121,8 @@ async def test_the_history_of_a_client_continues_in_its_copy(directory):
     nodes = Restartable()
     history = History(directory / "job.jsonl", "job")
     async with nodes.start() as node:
-        client = Client([node.address], "job", history=history, last_seq=0)
-        await client.start()
+        client = SessionClient([node.address], "job", history=history)
+        client.start()
         await client.append("a")
     await eventually(lambda: not client.is_connected)
     history.flush()

@@ -8,7 +8,6 @@ from typing import Any
 import pytest
 
 from node_runtime.client.async_driver import ask_last_seq
-from node_runtime.client.client import Client
 from node_runtime.client.credentials import Credentials
 from node_runtime.errors import ClientProtocolError
 from node_runtime.net.clients import gateway
@@ -17,6 +16,7 @@ from node_runtime.tls import client_context, load_token
 from tests.support.gateway_node import FakeNode
 from tests.support.gateway_tls import credentials_of, guarded
 from tests.support.peers import each_loop
+from tests.support.session_client import SessionClient
 from tests.support.waiting import eventually
 from votesync_cli.cluster.project.certificates import open_authority
 
@@ -41,7 +41,7 @@ async def say(node: FakeNode, context: ssl.SSLContext | None, *requests: bytes) 
 async def test_a_client_with_credentials_appends_messages_of_every_size(authority):
     async with (
         guarded(authority) as node,
-        Client([node.address], "c", window=64, credentials=credentials_of(authority)) as client,
+        SessionClient([node.address], "c", in_flight=64, credentials=credentials_of(authority)) as client,
     ):
         texts = ["x" * size for size in (1, 100, 16_000)] * 20
         for text in texts:
@@ -113,7 +113,7 @@ async def test_invariant_52_a_handshake_has_a_deadline(authority):
         connections = [await asyncio.open_connection(node.address.host, node.address.port) for _ in range(100)]
         for _, writer in connections[::2]:
             writer.write(b"\x16\x03\x01\x02\x00")
-        async with Client([node.address], "c", credentials=credentials_of(authority)) as client:
+        async with SessionClient([node.address], "c", credentials=credentials_of(authority)) as client:
             await client.append("while the others shake hands for ever")
             await eventually(lambda: node.gateway.connections == 1)
         for _, writer in connections:
@@ -123,7 +123,7 @@ async def test_invariant_52_a_handshake_has_a_deadline(authority):
 @each_loop
 async def test_invariant_52_without_the_token_nobody_keeps_a_connection_open(authority):
     credentials = credentials_of(authority)
-    async with guarded(authority, 0.3) as node, Client([node.address], "c", credentials=credentials) as client:
+    async with guarded(authority, 0.3) as node, SessionClient([node.address], "c", credentials=credentials) as client:
         await client.append("a client that was let in may be idle")
         context = client_context(str(authority.ca_file))
         reader, writer = await asyncio.open_connection(node.address.host, node.address.port, ssl=context)
@@ -154,7 +154,7 @@ async def test_invariant_52_one_connection_too_many_does_not_end_the_node(author
 @each_loop
 async def test_a_flood_of_wrong_tokens_stops_no_client(authority):
     context = client_context(str(authority.ca_file))
-    async with guarded(authority) as node, Client([node.address], "c", credentials=credentials_of(authority)) as client:
+    async with guarded(authority) as node, SessionClient([node.address], "c", credentials=credentials_of(authority)) as client:
 
         async def guess():
             for number in range(20):
