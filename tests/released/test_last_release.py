@@ -25,7 +25,7 @@ def match_fields(names):
 
 # The intended differences: how the step in the changelog begins, and patterns for what the tests below find.
 DIFFERENCES = {
-    "If you use `Client` of `node_runtime`": ["node_runtime.client.client:Client.*"],
+    "If you use `Client` of `node_runtime`": ["node_runtime.client.client:Client*", "node_runtime.client.client:Ack*"],
     "If you construct a `Report`": ["votesync_cli.verify.verdict:Report: *", "*.verdict:Counterexample: *"],
     "If your program uses `Report.outcome`": [
         *(f"votesync_cli.verify.verdict:Report.{name}*" for name in ("outcome", "sentence_so_far", "summary")),

@@ -111,6 +111,6 @@ def _show_plan(
         engine.check_start(project)
         for notice in draft.notices:
             print_progress(notice)
-        if not fresh and diagnosis.prevents(choose_intent(engine, fresh=False, wait=wait)):
+        if not fresh and diagnosis.prevents(choose_intent(engine, wait=wait)):
             print_note(f"`up` would refuse. {diagnosis}")
         return describe_plan(project.name, engine.name, plan_start(engine, global_options, draft, fresh=fresh))

@@ -23,7 +23,6 @@ from node_runtime.file_system import is_same_path
 from node_runtime.identity import read_identity, read_identity_of_running_nodes
 from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.engines.base import ServiceState
-from votesync_cli.cluster.project.compose.images import is_generated_name
 from votesync_cli.cluster.project.journals import find_markers_dir, has_name_on_swarm
 from votesync_cli.cluster.project.path_text import decode_path, encode_resolved_path
 from votesync_cli.cluster.project.project_files import write_file
@@ -76,11 +75,9 @@ def _read_own_id(project: ComposeProject) -> str | None:
     return None if is_copy else cluster_id
 
 
-def do_nodes_tell_id(project: ComposeProject, observed: Iterable[ServiceState]) -> bool | None:
-    """Return whether all nodes tell their clients the identity. None if their image may be of a release that does not."""
-    if not project.node_kind.is_built_in or any(service.role == "node" and not service.cluster_id for service in observed):
-        return False
-    return True if all(is_generated_name(project, node.image) for node in project.nodes) else None
+def do_nodes_tell_id(project: ComposeProject, observed: Iterable[ServiceState]) -> bool:
+    """Return whether all nodes tell their clients the identity."""
+    return project.node_kind.is_built_in and all(service.cluster_id for service in observed if service.role == "node")
 
 
 def record_cluster_id(project: ComposeProject, observed: Sequence[ServiceState] = ()) -> None:

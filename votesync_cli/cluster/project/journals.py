@@ -7,8 +7,10 @@ import time
 from collections.abc import Collection, Mapping
 from pathlib import Path
 
+from node_runtime.errors import ConfigError
 from node_runtime.file_system import file_size, identify_path
 from node_runtime.output_lock import has_other_writer, is_locked
+from node_runtime.protocol.config import parse_peers
 from node_runtime.protocol.layout import LINKS_HOST_FILE, MARKER_DIR
 from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.project.moves import list_entries
@@ -56,9 +58,12 @@ def may_begin_second_log(project: ComposeProject, node: Service) -> bool:
 
     It would take itself for a new cluster of one. That other nodes have journals shows that it has had one.
     """
-    if not project.node_kind.is_built_in or "," in node.environment.get("PEERS", ",") or not is_fresh(node):
+    if not project.node_kind.is_built_in or not is_fresh(node):
         return False
-    is_first_member = node.environment["PEERS"].startswith(f"{node.id}=")
+    try:
+        is_first_member = parse_peers("PEERS", node.environment.get("PEERS", "")).keys() == {node.id}
+    except ConfigError:
+        return False  # the node itself refuses to start
     has_marker = os.path.lexists(find_markers_dir(project) / f"node_{node.id}")
     return is_first_member and not has_marker and not all(map(is_fresh, project.nodes))
 

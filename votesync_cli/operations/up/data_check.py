@@ -19,10 +19,8 @@ from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.progress import print_note
 
 
-def choose_intent(engine: Engine, *, fresh: bool, wait: bool) -> Intent:
-    """Return what `up` does with these options. Journals that are missing here cannot be replaced on other hosts."""
-    if fresh:
-        return Intent.DISCARD
+def choose_intent(engine: Engine, *, wait: bool) -> Intent:
+    """Return what `up` does without `--fresh`. Journals that are missing here cannot be replaced on other hosts."""
     return Intent.WAIT if wait or engine.hosts else Intent.APPLY
 
 

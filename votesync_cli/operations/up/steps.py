@@ -112,7 +112,7 @@ def _prepare_to_continue(backend: Backend, draft: ComposeDraft, options: UpOptio
     """Make sure that a project can go on with its services and data, write its files, and return the run that starts it."""
     engine = backend.engine
     backend.check_update(options)
-    check_data(engine, draft.project, backend.before, choose_intent(engine, fresh=False, wait=options.wait))
+    check_data(engine, draft.project, backend.before, choose_intent(engine, wait=options.wait))
     run = UpRun(backend, options, OldCluster())
     run.write_files(draft)
     discard_recovery_plan(draft.project)

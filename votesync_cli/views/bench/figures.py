@@ -153,5 +153,5 @@ def parse_load_report(code: int, stdout: bytes, stderr: bytes) -> Mapping[str, A
     reason = error_lines[-1] if error_lines else f"exit code {code} and no output"
     raise CommandFailed(
         f"The load generator failed: {reason}.",
-        f"Is the cluster up ({format_command('status')})? If the nodes run an older image, run {format_command('up')} again.",
+        f"Is the cluster up ({format_command('status')})?",
     )

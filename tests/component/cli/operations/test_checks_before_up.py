@@ -97,9 +97,8 @@ def test_no_member_leaves_whose_data_directory_is_a_link_to_the_whole_project(tm
 @pytest.mark.parametrize(
     ("options", "intent"),
     [
-        pytest.param({"fresh": True, "wait": True}, Intent.DISCARD, id="up --fresh discards the data"),
-        pytest.param({"fresh": False, "wait": True}, Intent.WAIT, id="up waits for a working cluster"),
-        pytest.param({"fresh": False, "wait": False}, Intent.APPLY, id="up --no-wait only applies the compose file"),
+        pytest.param({"wait": True}, Intent.WAIT, id="up waits for a working cluster"),
+        pytest.param({"wait": False}, Intent.APPLY, id="up --no-wait only applies the compose file"),
     ],
 )
 def test_the_options_decide_what_up_needs_of_the_data(options, intent):
@@ -107,7 +106,7 @@ def test_the_options_decide_what_up_needs_of_the_data(options, intent):
 
 
 def test_on_a_swarm_no_wait_skips_no_check():
-    assert choose_intent(MemorySwarm(), fresh=False, wait=False) is Intent.WAIT
+    assert choose_intent(MemorySwarm(), wait=False) is Intent.WAIT
 
 
 def test_a_new_cluster_is_refused_on_a_file_system_without_pwrite(tmp_path, monkeypatch):

@@ -21,16 +21,14 @@ def start(directory):
     return read_cluster_id(project_in(directory))
 
 
-def test_only_nodes_of_our_image_that_were_given_the_identity_are_known_to_tell_it(tmp_path):
+def test_only_built_in_nodes_that_were_given_the_identity_are_known_to_tell_it(tmp_path):
     project = generated(tmp_path, image="votesync-node:0123456789ab")
     ours = ServiceState("cluster_sync_1", "node", 0, "running", cluster_id="given")
     from_compose = replace(ours, cluster_id=None)
     client = ServiceState("client_1", "client", 0, "running")
-    with_own_image = replace(project, services=tuple(replace(service, image="mine") for service in project.services))
     assert do_nodes_tell_id(project, [ours, client]) is True
     assert do_nodes_tell_id(project, [ours, from_compose]) is False
     assert do_nodes_tell_id(generated(tmp_path, node="python node.py"), [ours]) is False
-    assert do_nodes_tell_id(with_own_image, [ours]) is None
 
 
 def test_a_moved_project_keeps_its_identity_and_a_copy_gets_another(tmp_path):
