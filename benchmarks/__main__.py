@@ -47,7 +47,7 @@ RUNS: Mapping[str, Run] = {
     "start": lambda o: start.start(o.dir, o.repetitions or 3),
     "commands": lambda o: measure_commands(o.dir, o.log or LOGS, o.source or (), o.only or (), o.repetitions or 1),
     "backup": lambda o: measure_backups(o.dir, o.megabytes, o.repetitions or 3),
-    "docker-up": lambda o: compare_with_compose(o.dir, o.repetitions or 3),
+    "docker-up": lambda o: compare_with_compose(o.dir, o.repetitions or 3, o.only or ()),
     "docker-fresh": lambda o: compare_fresh_starts(o.dir, o.repetitions or 3),
     "docker-sizes": lambda o: compare_sizes(o.dir, o.repetitions or 3),
     "failover": lambda o: single.failover(o.dir, o.repetitions or 20),
@@ -74,7 +74,7 @@ def parser() -> argparse.ArgumentParser:
     options.add_argument("--warm-up", type=float, default=1.0, help="seconds before, which do not count (default: 1)")
     options.add_argument("--repetitions", type=int, help="of each measurement (default: 1 to 200, by benchmark)")
     options.add_argument("--size", type=int, default=16, help="bytes of a message's text (default: 16)")
-    options.add_argument("--only", action="append", metavar="NAME", help="compare, commands: only the rows that begin so")
+    options.add_argument("--only", action="append", metavar="NAME", help="compare, commands, docker-up: only what begins so")
     options.add_argument("--lines", type=int, default=3_000, help="writers: lines of each of the ten processes")
     options.add_argument("--messages", type=int, default=curves.MARKS[-1], help="long-log: how long the log gets")
     options.add_argument(

@@ -10,7 +10,7 @@ import subprocess
 import tempfile
 import time
 import uuid
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -44,10 +44,11 @@ TOOLS = {
 }
 
 
-def compare_with_compose(directory: Path, repetitions: int) -> Result:
+def compare_with_compose(directory: Path, repetitions: int, only: Sequence[str] = ()) -> Result:
     """Measure what a user of each tool waits for, in turns, in a generated project and in a hand-written one."""
     versions = _describe_versions(directory)
     measurements = {"five generated nodes": _measure_generated, "`examples/assignment`": _measure_assignment}
+    measurements = {title: measure for title, measure in measurements.items() if title.strip("`").startswith(tuple(only) or "")}
     projects = {title: {name: [] for name in TOOLS} for title in measurements}
     for _ in range(repetitions):
         for title, measure in measurements.items():

@@ -109,9 +109,12 @@ class Processes:
 
 
 def child_environment(more: Mapping[str, str] | None = None) -> dict[str, str]:
-    """What a child is told: what we are told, this checkout first on the path of modules, and `more`."""
+    """Return our environment with this checkout first on the path of modules, and `more`.
+
+    The child keeps its bytecode, as an installed program has it. Otherwise each command would compile its libraries again.
+    """
     path = os.pathsep.join(filter(None, (str(ROOT), os.environ.get("PYTHONPATH", ""))))
-    return {**os.environ, "PYTHONPATH": path, "PYTHONUNBUFFERED": "1", **(more or {})}
+    return {**os.environ, "PYTHONPATH": path, "PYTHONUNBUFFERED": "1", "PYTHONDONTWRITEBYTECODE": "", **(more or {})}
 
 
 def python(*words: str) -> list[str]:
