@@ -25,6 +25,7 @@ from votesync_cli.cluster.engines.docker.images.content import list_layers, open
 from votesync_cli.cluster.engines.docker.images.context_archive import list_data_patterns
 from votesync_cli.cluster.engines.docker.images.identity import find_image_with_manifests, identify_image
 from votesync_cli.cluster.engines.docker.images.record import read_image_record, write_image_record
+from votesync_cli.cluster.engines.docker.images.removal import remove_unused_image
 from votesync_cli.cluster.engines.docker.labels import labelled_service
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.parallel import change_in_parallel
@@ -67,6 +68,7 @@ class EqualImages:
         self._users = {name: each for each in oldest_first if (name := names.get(labelled_service(each)))}
         self._unused = self._inspect(builds.keys() - self._users.keys())
         self._restored: set[str] = set()  # the names that have their old images again
+        self._removed: set[str] = set()  # the IDs of the results that these names had
         self.current: dict[str, Image] = {}
 
     @contextlib.contextmanager
@@ -102,6 +104,11 @@ class EqualImages:
                 del old_ids[name]
         # Also if only the attestation is new, because Compose before 5.4 compares the IDs.
         change_in_parallel(old_ids, lambda name: self._move_name(name, old_ids[name]), _PARALLEL_REQUESTS)
+        # Such results are removed at once: the containerd store would take long to list them as images without a name.
+        created = read_image_record(self._project.state_dir).created
+        duplicates = [self.current[name] for name in self._restored.difference(changed)]
+        unnamed = {image["Id"] for image in duplicates if image["Id"] in created and len(image["RepoTags"]) == 1}
+        change_in_parallel(unnamed, self._remove_duplicate, _PARALLEL_REQUESTS)
         self._restore_record(old_ids)
 
     def _inspect(self, names: Iterable[str]) -> dict[str, Image]:
@@ -116,6 +123,10 @@ class EqualImages:
             self._api.tag(image_id, *parse_repository_tag(name))
             self._restored.add(name)
 
+    def _remove_duplicate(self, image_id: str) -> None:
+        if remove_unused_image(self._api, image_id):
+            self._removed.add(image_id)
+
     def has_changed(self, name: str) -> bool:
         """Return whether a name has another image to run than its container, or without one, than before the build."""
         new = self.current.get(name)
@@ -128,9 +139,10 @@ class EqualImages:
 
     def _restore_record(self, old_ids: Mapping[str, str]) -> None:
         tags = {name: tag for name in self._restored if (tag := self._old_record.find_tag(name, old_ids[name]))}
-        if tags:
+        if tags or self._removed:
             record = read_image_record(self._project.state_dir)
             record.tags.update(tags)
+            record.created = [image_id for image_id in record.created if image_id not in self._removed]
             write_image_record(self._project.state_dir, record)
 
     def _is_equal(self, name: str, old: Image, new: Image) -> bool:

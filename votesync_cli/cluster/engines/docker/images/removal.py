@@ -92,13 +92,13 @@ def _remove_unless_needed(api: APIClient, image_id: str, parents: dict[str, str 
     image = {"Id": image_id} if image_id in parents else find_image(api, image_id)
     if image is None:
         return True
-    if image.get("RepoTags") or image["Id"] in list(parents.values()) or not _remove_image(api, image["Id"]):
+    if image.get("RepoTags") or image["Id"] in list(parents.values()) or not remove_unused_image(api, image["Id"]):
         return False
     parents.pop(image["Id"], None)
     return True
 
 
-def _remove_image(api: APIClient, image_id: str) -> bool:
+def remove_unused_image(api: APIClient, image_id: str) -> bool:
     """Remove an image unless it is in use, and return whether it is gone."""
     try:
         with translate_sdk_errors("remove a replaced image", ignore=[404, 409]):
