@@ -38,15 +38,12 @@ class SendFailure:
     session: str
     code: str  # the error code of the last node that has rejected the session, or "unknown"
     error: str
-    pending: int | None = None  # how many messages are neither acknowledged nor refused, if the sender has counted them
-    retry: bool = True  # whether sending the messages again may succeed
+    pending: int  # how many messages are neither acknowledged nor refused
     hint: str = ""
 
     def to_reply(self) -> Reply:
         """Return the object for `--json`."""
-        reply = Reply(ok=False, session=self.session, code=self.code, error=self.error, retry=self.retry)
-        if self.pending is not None:
-            reply["pending"] = self.pending
+        reply = Reply(ok=False, session=self.session, code=self.code, error=self.error, retry=True, pending=self.pending)
         if self.hint:
             reply["hint"] = self.hint
         return reply

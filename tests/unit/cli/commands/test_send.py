@@ -19,7 +19,7 @@ from votesync_cli.operations.sending.stop_signals import StopRequest
 from votesync_cli.progress import redirect_progress
 
 NEW = SendJob("s", is_new=True)
-NO_ACK = SendFailure("s", "unknown", "no ack")
+NO_ACK = SendFailure("s", "unknown", "no ack", 1)
 
 
 def test_the_hint_of_a_node_without_a_majority_is_printed_once():
@@ -206,7 +206,7 @@ def test_a_number_that_leaves_a_gap_is_not_suggested_again():
     class GapRoute(Route):
         def deliver(self, batch):
             super().deliver(batch)
-            return SendFailure("s", "gap", "seq 5 leaves a gap; expected 2")
+            return SendFailure("s", "gap", "seq 5 leaves a gap; expected 2", 1)
 
     (result,) = run(GapRoute(acked=0), [b"a\nb\n"], SendJob("s", first=5))
     assert result.errors[-2].startswith("Lines 1 to 2 cannot be written while earlier numbers are missing.")

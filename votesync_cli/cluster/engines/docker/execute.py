@@ -1,4 +1,4 @@
-"""Runs commands inside a container, with input, a deadline and separate outputs, and queries a node's admin socket.
+"""Runs commands inside a container, with a deadline and separate outputs, and queries a node's admin socket.
 
 If containers share this machine's kernel, a request goes straight to the node's socket through /proc/<pid>/root, which takes
 milliseconds. Otherwise a command in the container sends it. That starts three processes and Python, and can take seconds.
