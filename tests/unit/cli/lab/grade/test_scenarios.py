@@ -36,9 +36,6 @@ def format_tables():
     for name, scenario in SCENARIOS.items():
         what = scenario.summary + describe_needs(scenario)
         lines.append(f"| `{name}` | {scenario.level} | {what} | {describe_promises(scenario)} |")
-    lines += ["", "| promise | [meaning](promises.md) | lowest level that tests it |", "| --- | --- | --- |"]
-    for promise, meaning in PROMISES.items():
-        lines.append(f"| `{promise}` | {meaning} | {SCENARIOS[list_scenarios_testing(promise)[0]].level} |")
     return "\n".join([*lines, "", ""])
 
 
