@@ -311,7 +311,8 @@ class SlowTest:
             yield from self._end_delay()
             # A write that was held until now counts as tested only once it is done.
             awaits_write = bool(self._held_turns) and self._now < self._deadline + _LAST_WRITE_S
-            self.is_over = progress.has_other_finding or not awaits_write
+            may_hang = bool(self.turns) and self._count_quiet_seconds() > STALL_SECONDS and not self.has_file_stopped
+            self.is_over = progress.has_other_finding or not (awaits_write or may_hang)
         elif not (self._delay or self._writes or self.finding or progress.is_starting):
             has_grown = progress.changed_at is not None and progress.changed_at > self._resumed_at
             is_covered = self.plan.has_covered_enough(self._count_messages()) and not self._is_only_counting()

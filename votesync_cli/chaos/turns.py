@@ -27,7 +27,7 @@ class TurnCounter:
         self._later_calls: set[int] = set()
         self._last: Done | None = None  # the last change within a turn
         self._began_at = 0.0
-        self._has_read = False  # the node of the last change has, since then
+        self._has_read = False  # the program of the last change has, since then
         self._has_emptied = False  # within the current turn
 
     def note_write(self, write: Arrived) -> bool:

@@ -147,6 +147,23 @@ def test_the_turns_during_a_pause_are_counted_and_so_are_the_expected_ones_after
     assert play(turns, nodes="ab", seconds=150, expected=800).test.turns.total() == 800
 
 
+def test_a_silence_that_lasts_beyond_the_time_limit_is_watched_to_its_end():
+    test = play(["a append"], seconds=10).test
+    test.handle_event(11.0, Progress(changed_at=2.2))
+    assert not test.is_over
+    test.handle_event(18.0, Progress(changed_at=2.2))
+    assert test.is_over
+    assert test.has_file_stopped
+
+
+def test_a_read_of_a_health_check_begins_no_turn():
+    test = play(["a append"]).test
+    at = test.history.last_change.at
+    for event in Arrived(8, "a", "read", at, tree=1), Done(8, "a", "read", at, tree=1), Arrived(9, "a", "append", at):
+        test.handle_event(at, event)
+    assert test.turns == {"a": 1}
+
+
 def test_a_hold_of_an_earlier_turn_is_forgotten():
     test = play(["a append", "b append"], seconds=10).test
     test.handle_event(20.0, Arrived(9, "a", "append", 20.0))
