@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from itertools import permutations
 from typing import NamedTuple
 
@@ -24,6 +24,8 @@ _MISSED_CHANGE = (
     "the file changed without a call that the test has traced, so a writer went untested."
     " Let nothing but the nodes' own programs change the file during the test"
 )
+_PTRACE_REMEDY = "That fails under the tracer. LeakSanitizer does it at the exit, unless you set ASAN_OPTIONS=detect_leaks=0"
+_SQLITE_TIMEOUT = "it has held nodes inside SQLite's lock, for which the others wait only until their timeout"
 _SQLITE = (
     "the file is an SQLite database, which lets one node write at a time by itself, so the test learns nothing about your lock."
     " To test that, let the nodes use a plain file"
@@ -78,6 +80,14 @@ def list_objections(coverage: Coverage, ending: Ending, last_steps: Sequence[tup
         remedy = "Raise --for" if ending in STILL_WRITING else "Let each node write several times during the test"
         text = f"{join_names(untested)} wrote too, but the test held none of those writes. {remedy}"
         yield Finding.of(Question.WRITERS, Code.TOO_LITTLE_LOAD, text)
+
+
+def excuse_crashes(coverage: Coverage, crashed: Collection[str]) -> str:
+    """Return a clause on how the test itself may have ended all these services, or ""."""
+    tracing = coverage.tracer.tracing_services if coverage.tracer else set()
+    if tracing and tracing.issuperset(crashed):
+        return f"{join_names(sorted(tracing))} tried to use ptrace. {_PTRACE_REMEDY}"
+    return _SQLITE_TIMEOUT if coverage.is_database and coverage.test.turns else ""
 
 
 def list_gaps(coverage: Coverage, project: ComposeProject, delays: Sequence[FaultRecord], ending: Ending) -> Iterator[str]:

@@ -19,7 +19,7 @@ from votesync_cli.chaos.lost_updates import SQLITE_HEADER
 from votesync_cli.chaos.plan import PlannedFault
 from votesync_cli.chaos.run import ActiveFault, ChaosRun, list_known_clients
 from votesync_cli.chaos.slow_findings import describe_finding, list_involved_nodes, list_last_steps
-from votesync_cli.chaos.slow_gaps import Coverage, describe_lease, list_gaps, list_objections
+from votesync_cli.chaos.slow_gaps import Coverage, describe_lease, excuse_crashes, list_gaps, list_objections
 from votesync_cli.chaos.slow_machine import BeginDelay, EndDelay, Progress, SlowTest, TwoWriters
 from votesync_cli.chaos.slow_plan import SLOW_KIND, SlowPlan, draw_delays
 from votesync_cli.chaos.slow_stop import TurnHolder
@@ -198,6 +198,7 @@ class SlowRun(ChaosRun):
             turns=test.turn_counter.summarize(has_seen_all=self.starts_nodes and test.has_file_stopped and is_all_traced),
             last_write_by_node=self._written_at if is_all_traced else {},
             gaps=list(list_gaps(coverage, self.project, self.outcomes, ending)),
+            crash_excuse=excuse_crashes(coverage, self.unexpected_exits),
             objections=list(list_objections(coverage, ending, self.writers_lines)),
             has_awaited_download=self._has_awaited_download and not (tested or test.finding or self._observer.problem),
             two_writers=self._finding_text,
@@ -396,6 +397,9 @@ class SlowRun(ChaosRun):
     def _has_content(self) -> bool:
         """Return whether the file has any content, or the nodes have written some and emptied it again."""
         return bool(self.growth.sizes[-1] or self._test.history.writers)
+
+    def _expects_exit(self, service: str) -> bool:
+        return bool(self._tracer and service in self._tracer.tracing_services)
 
     def _is_database(self) -> bool:
         with suppress_and_log(OSError), self.growth.file.open("rb") as file:  # it may be missing

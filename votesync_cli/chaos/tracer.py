@@ -38,6 +38,7 @@ class Tracer:
     def __init__(self, containers: Containers, project: ComposeProject, seed: int, *, precedes_nodes: bool = False) -> None:
         self.problem = ""
         self.has_missed_change = False  # of the file, which no traced call has made
+        self.tracing_services: set[str] = set()  # that use ptrace themselves, which fails for a traced process
         self._expects_all_changes = precedes_nodes
         self._cleanup = contextlib.ExitStack()
         self._rest = b""
@@ -66,6 +67,8 @@ class Tracer:
             kind = line.pop("event")
             if kind == "missed":
                 self.has_missed_change |= self._expects_all_changes
+            elif kind == "traces":
+                self.tracing_services.add(line["node"].partition("#")[0])
             elif kind == "arrived":
                 events.append(Arrived(**line))
             else:

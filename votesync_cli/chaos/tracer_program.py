@@ -6,7 +6,7 @@ kernel then lets every process go on.
 
 Input and output are lines of JSON. It takes `{"containers": {ID: NAME}}`, `{"release": CALL}`, `{"quoted_bytes": COUNT}`,
 `{"sends": [SEED, SHARE, SECONDS]}` and `{"end": true}`. It gives `{"ready": true}` or `{"error": TEXT}`, and an `event` when a
-call has `arrived`, when it is `done`, and when it has `missed` a change of the file.
+call has `arrived`, when it is `done`, when it has `missed` a change of the file, and when a node `traces` by itself.
 """
 
 from __future__ import annotations
@@ -59,6 +59,8 @@ CALL_NUMBERS = {
     "rename": (82, None),
     "renameat": (264, 38),
     "renameat2": (316, 276),
+    "clone": (56, 220),
+    "ptrace": (101, 117),
 }
 ARCHITECTURES = (0xC000003E, 0xC00000B7)  # AUDIT_ARCH_X86_64 and AUDIT_ARCH_AARCH64
 _CALL_NAMES = {(arch, row[column]): name for name, row in CALL_NUMBERS.items() for column, arch in enumerate(ARCHITECTURES)}
@@ -83,6 +85,7 @@ _ENTRY, _EXIT = 1, 2
 _EVENT_STOP = 128
 _WAIT_FOR_THREADS = 0x40000000
 _AT_FDCWD = -100
+_CLONE_UNTRACED = 0x800000  # with which LeakSanitizer starts the thread that calls ptrace
 _PATH_BYTES = 4096
 _QUICK_SCAN_S = 0.005  # while a container has no traced process, since it may be about to start
 _SLOW_SCAN_S = 0.2
@@ -412,6 +415,8 @@ class Tracer:
     def _begin_call(self, thread: int, name: str, arguments: Sequence[int], now: float) -> float:
         """Report a call if it uses the file. Return for how long its thread stays stopped at most. Raises: OSError."""
         node = self._names[thread]
+        if name == "ptrace" or (name == "clone" and arguments[0] & _CLONE_UNTRACED):
+            send_line(event="traces", node=node)
         access = None
         with contextlib.suppress(OSError):  # a wrong descriptor or address, with which the call fails too
             access = classify_call(thread, name, arguments, self._file)

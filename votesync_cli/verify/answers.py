@@ -59,6 +59,7 @@ class Code(StrEnum):
     OTHER_FORMAT = "other-format"
     # These are doubts.
     REPEATED_CLIENTS = "repeated-clients"
+    SIDE_EFFECT = "side-effect"
     POSSIBLE_TWO_WRITERS = "possible-two-writers"
     TRACEBACK = "traceback"
     RESTART = "restart"

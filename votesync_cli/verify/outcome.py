@@ -36,7 +36,7 @@ _REPEATED_CLIENTS = (
     "the clients had finished, so chaos started them again, which your nodes need not support."
     " Let them still be sending when it begins, for example 200 messages that are 0.2 s apart"
 )
-_SEEN_ONLY_BY_CHAOS = (Code.CRASH, Code.RESTART, Code.REPEATED_CLIENTS)
+_SEEN_ONLY_BY_CHAOS = (Code.CRASH, Code.RESTART, Code.REPEATED_CLIENTS, Code.SIDE_EFFECT)
 
 
 def decide_outcome(facts: RunFacts) -> Conclusion:
@@ -44,7 +44,7 @@ def decide_outcome(facts: RunFacts) -> Conclusion:
     found = [*_check_any_nodes(facts), *(check_own_nodes(facts) if facts.is_built_in else check_users_nodes(facts))]
     if facts.chaos and facts.chaos.has_repeated_clients and not facts.is_built_in:
         found = list(map(_excuse_repetition, found))
-    found = _add_observations(found, facts)
+    found = list(_excuse_crashes(_add_observations(found, facts), facts))
     if facts.is_strict:
         found += _check_strictly(facts)
     conclusion = decide(found, _choose_needs(facts))
@@ -105,6 +105,16 @@ def _excuse_repetition(finding: Finding) -> Finding:
     if finding.answer in FAILURES and finding.code not in (Code.BROKEN_RULE, Code.OTHER_FORMAT):
         return Finding.of(finding.question, Code.REPEATED_CLIENTS, f"{finding.text}. But {_REPEATED_CLIENTS}")
     return finding
+
+
+def _excuse_crashes(found: Sequence[Finding], facts: RunFacts) -> Findings:
+    """Yield the findings, with a doubt in place of each crash that the slow test may have caused, now or earlier."""
+    was_excused = any(each.code is Code.SIDE_EFFECT for each in facts.observations)
+    excuse = facts.chaos.crash_excuse if facts.chaos else ""
+    crashes = [each for each in found if each.code is Code.CRASH and (excuse or was_excused)]
+    yield from (each for each in found if each not in crashes)
+    if crashes and excuse:
+        yield on_run(Code.SIDE_EFFECT, f"{'; '.join(each.text for each in crashes)}. The test may have caused that: {excuse}")
 
 
 def select_observations(conclusion: Conclusion, chaos: ChaosFacts) -> list[Finding]:

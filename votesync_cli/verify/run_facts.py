@@ -134,6 +134,7 @@ class ChaosFacts(NamedTuple):
     two_writers: str = ""  # a clause, if two nodes came to write at once, or one has lost the update of another
     proven_writers: str = ""  # the same, if both had printed that they had the permission
     gaps: Sequence[str] = ()  # what was not tested, and why; writes come first, with a remedy if one is known
+    crash_excuse: str = ""  # a clause, if the test itself may have caused the crashes
     objections: Sequence[Finding] = ()  # why the writers get no "yes", although no mistake is proven
     delays_writes: bool = False  # it was a run of that kind
     tested_writers: int = 0  # the nodes that made the `tested_writes`; 0 if they were not counted

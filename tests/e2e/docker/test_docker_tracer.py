@@ -359,6 +359,13 @@ def test_a_health_check_that_reads_the_file_does_not_hide_an_early_read(make_pro
     assert run_slow_test(directory, 1)["reason"] == "lost-update"
 
 
+def test_a_node_that_fails_because_it_is_traced_is_not_blamed(make_project):
+    program = f"{BANK}import ctypes; exit(ctypes.CDLL(None).ptrace(0, 0, 0, 0))"  # PTRACE_TRACEME
+    result = run_slow_test(make_project(program, STYLE="correct"), 3)
+    assert result["reason"] == "side-effect"
+    assert "tried to use ptrace" in result["sentence"]
+
+
 def test_two_traced_writers_fail_and_no_line_calls_that_unchecked(make_project):
     program = (ROOT / "tests/support/rewriting_node.py").read_text("utf-8")
     directory = make_project(program, STYLE="no lock", FILE="value", PORTS="")

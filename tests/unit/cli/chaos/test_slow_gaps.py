@@ -8,7 +8,7 @@ import pytest
 from votesync_cli.chaos.accesses import Done, Update
 from votesync_cli.chaos.lease import Lease
 from votesync_cli.chaos.lost_updates import Loss
-from votesync_cli.chaos.slow_gaps import Coverage, describe_lease, list_gaps, list_objections
+from votesync_cli.chaos.slow_gaps import Coverage, describe_lease, excuse_crashes, list_gaps, list_objections
 from votesync_cli.chaos.slow_machine import SlowTest
 from votesync_cli.chaos.slow_plan import SlowPlan, draw_delays
 from votesync_cli.cluster.project.dependencies import COMPLETED, DependencyGraph
@@ -107,6 +107,20 @@ def test_an_sqlite_database_gets_no_yes():
     (objection,) = list_objections(describe("ab")[0]._replace(is_database=True), "finished", ())
     assert objection.answer == "not tested"
     assert "learns nothing about your lock" in objection.text
+
+
+@pytest.mark.parametrize(
+    ("tracing", "is_database", "words"),
+    [
+        pytest.param("ab", False, "a, b tried to use ptrace", id="both nodes check for leaks"),
+        pytest.param("a", False, "", id="one of them has crashed without ptrace"),
+        pytest.param("", True, "it has held nodes inside SQLite's lock", id="they wait for SQLite"),
+        pytest.param("", False, "", id="an ordinary crash"),
+    ],
+)
+def test_crashes_are_excused_only_if_the_test_may_have_caused_them_all(tracing, is_database, words):
+    coverage = describe("ab")[0]._replace(tracer=SimpleNamespace(tracing_services=set(tracing)), is_database=is_database)
+    assert excuse_crashes(coverage, ["a", "b"]).split(". ")[0].split(", for")[0] == words
 
 
 def test_an_overwrite_of_an_unread_write_is_a_doubt_with_its_last_steps():

@@ -151,6 +151,14 @@ def test_a_later_check_keeps_the_failures_that_only_chaos_has_seen(facts, chaos)
         assert later.result != "PASS"
 
 
+def test_a_crash_that_the_test_may_have_caused_is_a_doubt_for_a_later_check_too():
+    chaos = SLOW._replace(crashes=["a exited"], crash_excuse="a tried to use ptrace")
+    facts = RunFacts(CORRECT, FINISHED._replace(crashed=["a"]))
+    tested = decide_outcome(facts._replace(chaos=chaos))
+    assert tested.sentence == "INCONCLUSIVE: a exited. The test may have caused that: a tried to use ptrace."
+    assert decide_outcome(facts._replace(observations=select_observations(tested, chaos))).sentence == tested.sentence
+
+
 @settings(max_examples=400)
 @given(FACTS)
 @example(RunFacts(CORRECT, FINISHED))
