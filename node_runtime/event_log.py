@@ -23,6 +23,7 @@ class EventLog:
         self._clock = clock
         self._write = write
         self._line = 0  # numbers the events, so that readers of the vote log can detect a gap
+        self._faults = 0  # rules whose `fault` was logged, and whose `heal` was not
         self.pending: list[dict[str, Any]] = []
         self.has_urgent_event = False  # it has to be written before the queued messages are sent
         self.step_time: tuple[float, int] | None = None  # wall time and ticks for the events of the current step
@@ -33,10 +34,15 @@ class EventLog:
 
     def trace(self, event: dict[str, Any]) -> None:
         """Add the time, the term and a line number to an event, and queue it. An undeclared one becomes a `note`."""
-        if event["event"] not in EVENT_TYPES:
+        kind = event["event"]
+        if kind not in EVENT_TYPES:
             fields = {name: value for name, value in event.items() if name not in ("event", "term")}
-            event = votelog.build_note(event["event"], fields)
-        elif event["event"] in ("ballot", "grant"):
+            event = votelog.build_note(kind, fields)
+        elif kind in ("ballot", "vote"):
+            event["faults"] = self._faults  # so that a reader can begin at this line
+        elif kind in ("fault", "heal"):
+            self._faults += 1 if kind == "fault" else -1
+        if kind in ("ballot", "grant"):
             self.has_urgent_event = True
         wall, ticks = self.step_time or (self._clock.wall(), self._clock.steady())
         event.setdefault("term", self._state.term)

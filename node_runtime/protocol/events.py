@@ -181,6 +181,7 @@ class Ballot(RoundEvent):
     size: int
     messages: Mapping[int, NodeMessages]
     digest: str = ""
+    faults: int | None = None
     topic = "ballots"
 
     @property
@@ -197,6 +198,7 @@ class Vote(RoundEvent):
     ok: bool = False
     reason: str = ""
     persist_us: int | None = None
+    faults: int | None = None
     topic = "votes"
 
     @property

@@ -11,23 +11,33 @@ from typing import Annotated
 
 import typer
 
+from node_runtime.file_system import file_size
 from votesync_cli.cluster.engines.context import read_project
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.evidence.reading.custom import read_custom_run
 from votesync_cli.evidence.reading.display import RunReader
+from votesync_cli.evidence.reading.earlier_runs import have_same_bytes
 from votesync_cli.evidence.reading.evidence import EvidenceOverrides
 from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source
 from votesync_cli.evidence.runs.logs import read_file_lines
+from votesync_cli.evidence.votelog.blocks import RoundQuery, find_round
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.views.explain.custom import explain_custom
 from votesync_cli.views.explain.explanation import Explanation
-from votesync_cli.views.explain.lookup import explain_line, explain_message, explain_round, find_original_line
+from votesync_cli.views.explain.lookup import (
+    explain_message,
+    explain_place,
+    explain_round,
+    find_original_line,
+    is_covered,
+)
 
 TARGET_PATTERN = re.compile(
     r"[lL]?(?P<line>0*[1-9]\d{0,14})|[rR](?P<round>\d{1,15})|(?P<session>[\w.:-]{1,64}):(?P<seq>\d{1,16})", re.ASCII
 )
+_EMPTY_ROUNDS = 32  # a guess at how many rounds have a number and are not in the file
 
 TargetArgument = Annotated[
     str, typer.Argument(metavar="LINE|rROUND|SESSION:SEQ", help="A line of output.txt (40), a round (r12), or a message (2:3).")
@@ -59,8 +69,10 @@ def explain(
         line = asked_line = int(target["line"] or 0)
         asked_file = explained_file = run_evidence.file
         if line and run is None and isinstance(subject, Path):  # the user has counted in the project's file, not in the copy
-            asked_file = read_project(global_options).output
-            line = find_original_line(line, read_file_lines(asked_file), run_evidence.file_lines()) or line
+            project_file = read_project(global_options).output
+            if not have_same_bytes(explained_file, project_file, 0, max(map(file_size, (explained_file, project_file)))):
+                asked_file = project_file
+                line = find_original_line(line, read_file_lines(asked_file), run_evidence.file_lines()) or line
         explanation = _explain_target(target, line, reader)
         origin = []
         found = explanation.file_round
@@ -91,22 +103,23 @@ def _read_line(file: Path, number: int) -> bytes:
 def _explain_target(target: re.Match[str], line: int, reader: RunReader) -> Explanation:
     """Explain the round or the message that `target` names, or else the `line`. Raises: Inconclusive."""
     what = target[0]
-    run_evidence = reader.evidence
-    index = reader.index_votes(with_earlier_runs=True)
-    recording = read_custom_run(reader, index)
-    if recording is not None:
-        return explain_custom(target, line, recording, run_evidence.file_lines())
+    evidence = reader.evidence
+    if not evidence.node_kind.is_built_in and (recording := read_custom_run(reader, reader.votes_of_all_runs)):
+        return explain_custom(target, line, recording, evidence.file_texts())
     if target["round"]:
-        return explain_round(what, int(target["round"]), index, run_evidence.file_lines())
+        number = int(target["round"])
+        near = find_round(evidence.file_texts(), RoundQuery(ordinal=max(1, number - _EMPTY_ROUNDS)))
+        offset = near.start if near else None
+        return reader.build_near(offset, lambda votes: explain_round(what, number, votes, evidence.file_texts()), is_covered)
     if target["session"]:
-        return explain_message(
-            what, (target["session"], int(target["seq"])), index, run_evidence.history_lines, run_evidence.file_lines()
-        )
-    if not run_evidence.file.is_file():
+        message = (target["session"], int(target["seq"]))
+        place = find_round(evidence.file_texts(), RoundQuery(message=message))
+        if place is None:
+            return explain_message(what, message, reader.votes_of_all_runs, evidence.history_texts)
+    elif not evidence.file.is_file():
         raise Inconclusive("There is no output.txt.", "Name a recorded run with --run, or ask for a round (r12).")
-    explanation = explain_line(what, line, index, run_evidence.history_lines, run_evidence.file_lines())
-    if explanation is None:
+    elif (place := find_round(evidence.file_texts(), RoundQuery(line=line))) is None:
         raise Inconclusive(
-            f"{run_evidence.file} has no message or separator on line {line}.", "To count its lines: wc -l output.txt"
+            f"{evidence.file} has no message or separator on line {line}.", "To count its lines: wc -l output.txt"
         )
-    return explanation
+    return reader.build_near(place.start, lambda votes: explain_place(what, place, votes, evidence.history_texts), is_covered)

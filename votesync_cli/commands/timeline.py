@@ -79,12 +79,13 @@ def timeline(
     subject = find_evidence_source(global_options, run, needs_votes=votes is None)
     with open_run_evidence(global_options, subject, overrides) as run_evidence:
         reader = RunReader(run_evidence)
-        index = reader.index_votes()
         verdict_rows = _read_verdict_file(verdict) if verdict is not None else reader.read_saved_verdict()
+        needs_messages = clients or has_violations(verdict_rows)
+        shows_only_last = html is None and not needs_messages  # a page and a message also tell of earlier times
+        index = reader.index_votes(reader.read_last_rounds(last) if last and shows_only_last else None)
         if html is not None and svg is None and shiviz is None and scope == WHOLE_RUN:
             save_page(html, render_whole_run(reader, index, verdict_rows))
             return 0
-        needs_messages = clients or has_violations(verdict_rows)
         recording = read_recording(reader, index, _select_rounds(index, scope), with_messages=needs_messages)
         scope = _limit_to_last(scope, recording)
         _require_rounds(rounds, scope, index, recording)

@@ -51,3 +51,10 @@ def test_an_event_that_only_the_edited_node_declares_is_read_as_a_note():
     assert decode_event(numbered)["line"] == 4
     assert LogReader().read(votelog.encode(row)) is None, "a node of your own may print any JSON"
     assert decode_event(votelog.encode(row)) is None
+
+
+def test_a_vote_says_how_many_of_the_logged_faults_are_active():
+    events = EventLog(single_node().state, Clock(), bool)
+    for name in "vote", "fault", "fault", "vote", "heal", "ballot", "heal", "vote":
+        events.add(name)
+    assert [event["faults"] for event in events.pending if "faults" in event] == [0, 2, 1, 0]

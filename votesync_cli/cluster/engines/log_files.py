@@ -11,6 +11,7 @@ import math
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from itertools import dropwhile
 from operator import attrgetter
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
@@ -194,11 +195,14 @@ def read_logs(
     start = since or 0.0
     tails = [LogTail(service, path, start, line_filter) for service, path in paths.items()]
     try:
-        yield from _lines_since(start, heapq.merge(*(tail.read() for tail in tails), key=_BY_TIME))
+        # Only the start of each log is skipped, so no line is lost if the clock is set back later.
+        old_lines = (dropwhile(lambda timed: timed.sort_time < start, tail.read()) for tail in tails)
+        yield from (timed.line for timed in heapq.merge(*old_lines, key=_BY_TIME))
         if running is not None:
             on_caught_up()
             yield from _follow(tails, start, running)
-        yield from _lines_since(start, heapq.merge(*(tail.read_partial_line() for tail in tails), key=_BY_TIME))
+        partial_lines = heapq.merge(*(tail.read_partial_line() for tail in tails), key=_BY_TIME)
+        yield from (timed.line for timed in partial_lines if timed.sort_time >= start)
     finally:
         for tail in tails:
             tail.close()
@@ -212,10 +216,6 @@ def _follow(tails: list[LogTail], start: float, running: Callable[[], bool]) -> 
             # Merged and not sorted: each log keeps its own order, even if `fault skew` has set its clock back.
             new_lines = heapq.merge(*(list(tail.read()) for tail in tails), key=_BY_TIME)
             yield from (timed.line for timed in new_lines if timed.line.ts >= start or not timed.line.ts)
-
-
-def _lines_since(start: float, lines: Iterable[_TimedLine]) -> Iterator[LogLine]:
-    return (timed.line for timed in lines if timed.sort_time >= start)
 
 
 def lines_from_chunks(chunks: Iterable[bytes]) -> Iterator[bytes]:

@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+import math
+import time
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from functools import cached_property
+from io import BytesIO
 from itertools import chain, islice, takewhile
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypeVar
 
+from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.cluster.engines.base import Engine, LogLine
 from votesync_cli.cluster.engines.log_files import read_logs
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.debug_log import suppress_and_log
-from votesync_cli.errors import VotesyncError
+from votesync_cli.errors import Inconclusive, VotesyncError
 from votesync_cli.evidence.reading.earlier_runs import list_own_logs
 from votesync_cli.evidence.reading.evidence import RunEvidence, name_runs
 from votesync_cli.evidence.reading.file_history import FilePart
@@ -23,8 +27,10 @@ from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, find_first_event_line, merge_by_time, read_file_lines
 from votesync_cli.evidence.runs.recorded_services import has_other_nodes
 from votesync_cli.evidence.runs.store import Run
+from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.evidence.votelog.clocks import Clocks
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
+from votesync_cli.evidence.votelog.log_part import MARGIN_ROUNDS, LogPart, check_part
 from votesync_cli.evidence.votelog.recording import (
     ManualAction,
     find_downtimes,
@@ -32,8 +38,12 @@ from votesync_cli.evidence.votelog.recording import (
     parse_chaos_actions,
     parse_manual_actions,
 )
+from votesync_cli.evidence.votelog.sampling import LINES_PER_ROUND
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.progress import print_progress
+
+T = TypeVar("T")
+_MARGIN_BYTES = 4 << 20  # of the file, in which the rounds before a part are looked for
 
 
 class OtherParts(NamedTuple):
@@ -132,26 +142,74 @@ class RunReader:
         logs = [islice(read_logs({log.stem: log}, None, None), count) for log, count in counts]
         return (line for line in merge_by_time(*logs) if line.ts >= (since or 0))
 
-    def index_votes(self, *, with_earlier_runs: bool = False, since: float | None = None) -> VoteLogIndex:
-        """Index the vote logs, with those of nodes that were removed or replaced while the others kept running.
+    def _read_part(self, since: float, rounds: int | None = None) -> LogPart | None:
+        """Read the vote logs from `since` (Unix seconds) on, to their end or for about so many `rounds`.
 
-        `with_earlier_runs` adds the logs of all earlier runs; `since` (Unix seconds) skips older lines.
+        Return None if only the whole logs can tell what happened in that time.
+        """
+        evidence = self.evidence
+        has_removed_nodes = any(count for part in self.continued_parts for count in part.line_counts.values())
+        if not evidence.node_kind.is_built_in or has_removed_nodes or evidence.problems:
+            return None
+        with suppress_and_log(VotesyncError):  # reported when the whole logs are read
+            first_lines = [line.decode(errors="replace") for line in evidence.logs.list_first_lines()]
+            limit = rounds and rounds * (LINES_PER_ROUND + 2 * len(first_lines))  # each node may log a vote and a turn
+            lines = [line.line for line in islice(evidence.logs.lines_by_time(since or None), limit)]
+            return check_part(first_lines, lines, has_start=not since, has_end=len(lines) != limit)
+        return None
+
+    def read_part_at(self, offset: int, *, to_end: bool = False) -> LogPart | None:
+        """Return a part of the vote logs that probably covers the round at an offset of the file, or None."""
+        if not self.evidence.file.is_file():
+            return None
+        with self.evidence.file.open("rb") as stream:
+            start = stream.seek(max(0, offset - _MARGIN_BYTES))
+            before = stream.read(offset - start).rsplit(SEPARATOR, MARGIN_ROUNDS)
+        since = 0.0
+        if len(before) > MARGIN_ROUNDS or start:  # the guess: a message has the Unix time at which it was sent, in microseconds
+            blocks = (block for round_ in parse_file_rounds(BytesIO(SEPARATOR.join(before[1:]))) for block in round_.blocks)
+            since = next((float(block.time) / 1e6 for block in blocks if block.time), math.inf)
+        return self._read_part(since, None if to_end else 2 * MARGIN_ROUNDS) if since < time.time() else None
+
+    def build_near(self, offset: int | None, build: Callable[[VoteLogIndex], T], is_covered: Callable[[T, LogPart], bool]) -> T:
+        """Build something from the vote logs near an offset of the file, or from all if those do not cover it."""
+        if offset is not None and (part := self.read_part_at(offset)):
+            with suppress_and_log(Inconclusive):
+                result = build(self.index_votes(part))
+                if is_covered(result, part):
+                    return result
+        return build(self.votes_of_all_runs)
+
+    def read_last_rounds(self, count: int) -> LogPart | None:
+        """Return a part of the vote logs that covers their last `count` rounds and all that follows, or None."""
+        if not self.evidence.node_kind.is_built_in:  # they may log no rounds at all
+            return None
+        since = self.evidence.logs.start_of_last_rounds(2 * count + MARGIN_ROUNDS)
+        part = self._read_part(since) if since else None
+        return part if part and part.proposed_count >= count else None
+
+    def index_votes(self, part: LogPart | None = None, *, with_earlier_runs: bool = False) -> VoteLogIndex:
+        """Index a part of the vote logs, or all. Those include the nodes that were removed or replaced while others ran on.
+
+        `with_earlier_runs` adds the logs of all earlier runs.
         """
         for problem in self.evidence.problems:
             print_progress(problem)
-        parts: list[EarlierPart] = []
-        if with_earlier_runs:
-            parts = list(self._find_earlier_parts())
-        elif since is None:
-            parts = self.continued_parts
-        earlier_lines = chain.from_iterable(part.read_lines() for part in reversed(parts))
-        index = VoteLogIndex(chain(earlier_lines, self._vote_lines(since)))
+        parts = list(self._find_earlier_parts()) if with_earlier_runs else self.continued_parts
+        earlier_lines = chain.from_iterable(earlier.read_lines() for earlier in reversed(parts))
+        index = VoteLogIndex(part.lines if part else chain(earlier_lines, self._vote_lines()))
         outline = index.read_outline()
         if outline.base is not None and not self.evidence.overrides.votes:  # other logs may be those of another run
             actions = self._read_actions(parts, outline.clocks, outline.base)
             index.paused = find_downtimes(actions, outline.base, outline.events[-1].t)
-            index.stops = find_stops(actions, outline.base)
+            stops = find_stops(actions, outline.base)
+            index.stops = [stop for stop in stops if part is None or stop.until is None or stop.until > part.start]
         return index
+
+    @cached_property
+    def votes_of_all_runs(self) -> VoteLogIndex:
+        """The whole vote logs of this run and of the earlier ones."""
+        return self.index_votes(with_earlier_runs=True)
 
     @cached_property
     def continued_parts(self) -> list[EarlierPart]:
@@ -165,12 +223,12 @@ class RunReader:
                 first_lines = self.evidence.logs.list_first_lines()
         return find_earlier_parts(self.earlier_runs, first_lines)
 
-    def _vote_lines(self, since: float | None) -> Iterator[str | bytes]:
+    def _vote_lines(self) -> Iterator[str | bytes]:
         try:
-            if since is None and self.evidence.node_kind.is_built_in:
+            if self.evidence.node_kind.is_built_in:
                 yield from self.evidence.logs.lines_by_node()
             else:
-                yield from (line.line for line in self.evidence.logs.lines_by_time(since))
+                yield from (line.line for line in self.evidence.logs.lines_by_time())
         except VotesyncError as error:
             print_progress(f"No vote logs: {error.message}")
 

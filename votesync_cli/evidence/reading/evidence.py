@@ -20,7 +20,7 @@ from votesync_cli.evidence.reading.missing_file import advise_on_missing_output
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.activity import measure_quiet_seconds
 from votesync_cli.evidence.runs.extent import files_in
-from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, read_file_lines
+from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, read_file_lines, read_file_texts
 from votesync_cli.evidence.runs.verdicts import RunVerdict, read_verdict
 from votesync_cli.result import shorten_path
 
@@ -160,6 +160,14 @@ class RunEvidence:
     def history_lines(self) -> Iterator[Iterator[bytes]]:
         """Return the lines of each client's history."""
         return map(read_file_lines, files_in(self.history, "*.jsonl"))
+
+    def history_texts(self) -> Iterator[Iterator[bytes]]:
+        """Return each client's history in texts of whole lines."""
+        return map(read_file_texts, files_in(self.history, "*.jsonl"))
+
+    def file_texts(self) -> Iterator[bytes]:
+        """Yield the file in texts of whole lines, if there is one."""
+        return read_file_texts(self.file) if self.file.is_file() else iter(())
 
     def file_lines(self) -> Iterator[bytes]:
         """Yield the lines of the file, if there is one."""

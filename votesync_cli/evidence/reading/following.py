@@ -11,14 +11,11 @@ from pathlib import Path
 from typing import Self
 
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, LineFilter, LogLine, ServiceState
-from votesync_cli.cluster.engines.context import last_lines, read_project
-from votesync_cli.cluster.engines.kept_logs import list_kept_logs
-from votesync_cli.cluster.engines.log_files import read_last_lines
+from votesync_cli.cluster.engines.context import read_project
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.votelog.cluster_state import ProcessState
-from votesync_cli.evidence.votelog.sampling import find_start_of_last_rounds
 from votesync_cli.global_options import GlobalOptions
 
 MAX_QUEUED_LINES = 20_000  # lines read and not yet decoded
@@ -27,22 +24,6 @@ REOPEN_SECONDS = 0.3  # between two checks whether a service whose log has ended
 OBSERVE_SECONDS = 2.0  # between two checks of the processes, unless a node reports that it has lost another
 
 _PROCESSES: dict[str, ProcessState] = {"running": "running", "paused": "paused"}  # by the engine's state; all others are down
-
-
-def start_of_last_rounds(engine: Engine, project: ComposeProject, rounds: int) -> float:
-    """Return when the last rounds began, in Unix seconds, or 0 if there are no earlier ones.
-
-    Readers start there because the whole logs take long to read once a cluster has run for hours.
-    """
-    kept = list_kept_logs(project)
-
-    def read_ends(count: int) -> list[list[str]]:
-        if kept:
-            return [read_last_lines(path, count) for path in kept]
-        return [last_lines(engine, project, node.name, count) for node in project.nodes]
-
-    # If the clock was set back since those rounds, a reader that started at their time would skip all new lines.
-    return min(find_start_of_last_rounds(rounds, read_ends) or 0.0, time.time())
 
 
 def list_processes(services: Iterable[ServiceState], known_nodes: Iterable[int]) -> dict[int, ProcessState]:

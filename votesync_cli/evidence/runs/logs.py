@@ -3,21 +3,25 @@
 from __future__ import annotations
 
 import heapq
+import time
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from operator import attrgetter
 from pathlib import Path, PurePath
 
 from votesync_cli.cluster.engines.base import Engine, LogLine
-from votesync_cli.cluster.engines.context import read_log_lines
-from votesync_cli.cluster.engines.kept_logs import read_log_file
-from votesync_cli.cluster.engines.log_files import lines_from_chunks, read_logs
+from votesync_cli.cluster.engines.context import last_lines, read_log_lines
+from votesync_cli.cluster.engines.kept_logs import list_kept_logs, read_log_file
+from votesync_cli.cluster.engines.log_files import lines_from_chunks, read_last_lines, read_logs
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import parse_node_service_name
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.events import LogReader, Start
+from votesync_cli.evidence.votelog.sampling import find_start_of_last_rounds
+
+_TEXT_BYTES = 256 * 1024
 
 
 def read_file_lines(*paths: Path) -> Iterator[bytes]:
@@ -25,6 +29,28 @@ def read_file_lines(*paths: Path) -> Iterator[bytes]:
     for path in paths:
         with path.open("rb") as stream:
             yield from stream
+
+
+def read_file_texts(path: Path) -> Iterator[bytes]:
+    """Yield a file in texts of many whole lines, which is much faster to search than single lines. Raises: OSError."""
+    with path.open("rb") as stream:
+        while text := stream.read(_TEXT_BYTES):
+            yield text + stream.readline()
+
+
+def start_of_last_rounds(engine: Engine, project: ComposeProject, rounds: int) -> float:
+    """Return when the last rounds of a cluster began, in Unix seconds, or 0 if there are no earlier ones.
+
+    Readers start there because the whole logs take long to read once a cluster has run for hours.
+    """
+
+    def read_ends(count: int) -> list[list[str]]:
+        return [last_lines(engine, project, node.name, count) for node in project.nodes]
+
+    kept = list_kept_logs(project)
+    start = LogFiles(kept).start_of_last_rounds(rounds) if kept else find_start_of_last_rounds(rounds, read_ends)
+    # If the clock was set back since those rounds, a reader that started at their time would skip all new lines.
+    return min(start or 0.0, time.time())
 
 
 def merge_by_time(*logs: Iterable[LogLine]) -> Iterator[LogLine]:
@@ -66,6 +92,10 @@ class LogFiles:
     def lines_by_time(self, since: float | None = None) -> Iterator[LogLine]:
         """Return the lines of all logs in the order of time, from `since` (Unix seconds) on."""
         return read_logs({str(path): path for path in (*self.paths, *self.links)}, since, None)
+
+    def start_of_last_rounds(self, rounds: int) -> float:
+        """Return when the last rounds began, in Unix seconds, or 0 if there are no earlier ones."""
+        return find_start_of_last_rounds(rounds, lambda count: [read_last_lines(path, count) for path in self.paths]) or 0.0
 
     def list_first_lines(self) -> list[bytes]:
         """Return the first event of each node's log."""
@@ -111,6 +141,10 @@ class ClusterLogs:
         if not project.node_kind.is_hand_written:
             return lines
         return (LogLine(project.to_evidence_name(line.service), line.line, line.ts) for line in lines)
+
+    def start_of_last_rounds(self, rounds: int) -> float:
+        """Return when the last rounds began, in Unix seconds, or 0 if there are no earlier ones."""
+        return start_of_last_rounds(self._engine, self._project, rounds)
 
     def list_first_lines(self) -> list[bytes]:
         """Return the first event of each node's log."""

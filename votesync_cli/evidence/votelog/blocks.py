@@ -6,15 +6,23 @@ its k-th block is message k.
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from decimal import Decimal
-from itertools import pairwise
+from io import BytesIO
+from itertools import chain, pairwise
 from typing import NamedTuple
 
 from node_runtime.protocol.block_parser import ROUND_END, find_blocks
 from node_runtime.protocol.blocks import SEPARATOR, parse_body
+
+# A separator, or a block that `parse_body` accepts. Group 1 is its session.
+_COUNTED_LINE = re.compile(
+    rb"\n(?:Container [^\S\n]*+\d{1,9}+[^\S\n]*+\nMensagem: client[ \[](\S+)"
+    rb"(?: time: \d++(?:\.\d++)?+ - message: |\] - \d++(?:\.\d++)?+ - M\[\d++\](?=\n))|" + ROUND_END[1:] + rb"(?=\n))"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,14 +60,32 @@ class FileRound:
     is_separator: bool = False
 
 
-def parse_file_rounds(lines: Iterable[bytes]) -> Iterator[FileRound]:
+@dataclass(frozen=True, slots=True)
+class _Skipped:
+    """The whole rounds at the beginning of a file that were counted and not parsed. `blocks` counts those of each session."""
+
+    size: int = 0
+    lines: int = 0
+    rounds: int = 0
+    blocks: Counter[str] = field(default_factory=Counter)
+
+    def add(self, text: bytes) -> _Skipped:
+        """Return the counts with the rounds of a further text."""
+        found = Counter(_COUNTED_LINE.findall(b"\n" + text))
+        rounds = found.pop(b"", 0)
+        blocks = self.blocks + Counter({session.decode(errors="replace"): count for session, count in found.items()})
+        return _Skipped(self.size + len(text), self.lines + text.count(b"\n"), self.rounds + rounds, blocks)
+
+
+def parse_file_rounds(lines: Iterable[bytes], skipped: _Skipped | None = None) -> Iterator[FileRound]:
     """Yield the rounds of a file. Lines that are neither part of a block nor a separator are counted but otherwise ignored."""
-    session_counts: Counter[str] = Counter()
+    skipped = skipped or _Skipped()
+    session_counts = skipped.blocks.copy()
     round_lines: list[bytes] = []
-    start = 0
-    first_line = 1
-    ordinal = 1
-    for line_number, line in enumerate(lines, 1):
+    start = skipped.size
+    first_line = skipped.lines + 1
+    ordinal = skipped.rounds + 1
+    for line_number, line in enumerate(lines, first_line):
         round_lines.append(line)
         if line == SEPARATOR:
             data = b"".join(round_lines)
@@ -104,17 +130,40 @@ def list_misplaced_blocks(blocks: Iterable[Block], *, may_be_built_in: bool = Fa
 
 
 class RoundQuery(NamedTuple):
-    """What `find_round` looks for. Set one field: a line, the offset of a round, or the (session, number) of a message."""
+    """What `find_round` looks for. Set one field: a line, a round's offset or ordinal, or a message (session, number)."""
 
     line: int | None = None
     offset: int | None = None
+    ordinal: int | None = None
     message: tuple[str, int] | None = None
 
+    def is_after(self, skipped: _Skipped) -> bool:
+        """Return whether it cannot be in these rounds."""
+        if self.message is not None:
+            session, number = self.message
+            return number > skipped.blocks[session]
+        if self.offset is not None:
+            return self.offset >= skipped.size
+        return (self.line or 0) > skipped.lines or (self.ordinal or 0) > skipped.rounds
 
-def find_round(lines: Iterable[bytes], wanted: RoundQuery) -> FileRound | None:
-    """Return the round that contains the wanted line, offset or message, or None."""
-    for round_ in parse_file_rounds(lines):
-        if wanted.offset == round_.start:
+
+def find_round(texts: Iterable[bytes], wanted: RoundQuery) -> FileRound | None:
+    """Return the round that contains the wanted line, offset or message, or None. `texts` are whole lines of the file."""
+    skipped = _Skipped()
+    texts = iter(texts)
+    rest = bytearray()
+    for text in texts:
+        rest += text
+        if (last := rest.rfind(ROUND_END + b"\n", max(0, len(rest) - len(text) - 1))) < 0:
+            continue
+        end = last + 1 + len(SEPARATOR)
+        more = skipped.add(bytes(rest[:end]))
+        if not wanted.is_after(more):
+            break
+        skipped = more
+        del rest[:end]
+    for round_ in parse_file_rounds(chain.from_iterable(map(BytesIO, chain([bytes(rest)], texts))), skipped):
+        if wanted.offset == round_.start or wanted.ordinal == round_.ordinal:
             return round_
         if wanted.line is not None and wanted.line == round_.last_line:
             return replace(round_, is_separator=True)

@@ -30,11 +30,11 @@ from votesync_cli.evidence.reading.following import (
     ClusterFollower,
     list_processes,
     read_file_stamp,
-    start_of_last_rounds,
 )
 from votesync_cli.evidence.reading.own_lines import OwnLine, OwnLineReader
 from votesync_cli.evidence.reading.voting import cluster_logs_votes, logs_votes
 from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs.logs import start_of_last_rounds
 from votesync_cli.evidence.votelog.clocks import measure_zero
 from votesync_cli.evidence.votelog.events import LogReader, PeerDown, RoundEvent, Start
 from votesync_cli.evidence.votelog.recording import parse_manual_actions

@@ -3,27 +3,30 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from io import BytesIO
 from itertools import chain, islice
 
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.votelog.blocks import Block, FileRound, RoundQuery, find_round, parse_file_rounds
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
+from votesync_cli.evidence.votelog.log_part import LogPart
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage, add_histories, session_sort_key
 from votesync_cli.evidence.votelog.rounds import RoundTrace
 from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.views.explain.explanation import Explanation, build_explanation
 
-Histories = Callable[[], Iterable[Iterable[bytes]]]  # returns the lines of each history; it may be called several times
+Histories = Callable[[], Iterable[Iterable[bytes]]]  # returns each history in texts of whole lines, as often as it is called
+_FIRST_NUMBER = re.compile(rb'from"')  # a field of `begin` and of `resend`
 
 
-def explain_line(
-    question: str, line: int, votes: VoteLogIndex, histories: Histories, file: Iterable[bytes]
-) -> Explanation | None:
-    """Explain the block or the separator on a line; return None if there is neither."""
-    file_round = find_round(file, RoundQuery(line=line))
-    if file_round is None:
-        return None
+def is_covered(explanation: Explanation, part: LogPart) -> bool:
+    """Return whether a part of the vote logs covers all that an explanation tells of."""
+    return explanation.trace is not None and part.covers(explanation.trace.round, [step.t for step in explanation.steps])
+
+
+def explain_place(question: str, file_round: FileRound, votes: VoteLogIndex, histories: Histories) -> Explanation:
+    """Explain a round of the file, or the block that was found in it."""
     recording = votes.read_rounds(votes.find_rounds_near(file_round.start))
     message = None
     if file_round.block is not None:
@@ -67,17 +70,9 @@ def explain_round(question: str, number: int, votes: VoteLogIndex, file: Iterabl
     return build_explanation(question, recording, trace, file_round, None)
 
 
-def explain_message(
-    question: str, message: tuple[str, int], votes: VoteLogIndex, histories: Histories, file: Iterable[bytes]
-) -> Explanation:
-    """Explain the message (session, number). Raises: Inconclusive if there is no trace of it."""
+def explain_message(question: str, message: tuple[str, int], votes: VoteLogIndex, histories: Histories) -> Explanation:
+    """Explain the message (session, number), which is not in the file. Raises: Inconclusive if there is no trace of it."""
     session, seq = message
-    file_round = find_round(file, RoundQuery(message=message))
-    if file_round is not None:
-        recording = votes.read_rounds(votes.find_rounds_near(file_round.start))
-        _read_messages(recording, histories, {seq})
-        trace = _find_trace(recording, file_round)
-        return build_explanation(question, recording, trace, file_round, recording.sent.get(message))
     recording = votes.read_outline()
     _read_messages(recording, histories, {seq})
     sent = recording.sent.get(message)
@@ -110,34 +105,40 @@ def _find_trace(recording: Recording, file_round: FileRound) -> RoundTrace | Non
 
 def _find_message(recording: Recording, histories: Histories, block: Block) -> SentMessage | None:
     """Return the message of a block: the one with its number if time and text agree, or else any of its session that does."""
-    time = block.time.encode()
-    lines = chain.from_iterable(histories())
-    with_same_time = parse_json_lines(line for line in lines if time and time in line)
-    candidates = (
-        event for event in with_same_time if event.get("session") == block.session and event.get("text") == block.text
-    )
-    numbers = {event["seq"] for event in candidates if isinstance(event.get("seq"), int)}
-    _read_messages(recording, histories, {block.number} if block.number in numbers else numbers)
-    for sent in recording.sent.values():
-        if (sent.session, str(sent.time), sent.text) == (block.session, block.time, block.text):
-            return sent
-    return None
+    if sent := _find_among(recording, histories, block, {block.number}):
+        return sent
+    texts = chain.from_iterable(histories() if block.time else ())
+    events = parse_json_lines(_find_lines(texts, re.compile(re.escape(block.time).encode())))
+    candidates = (event for event in events if (event.get("session"), event.get("text")) == (block.session, block.text))
+    return _find_among(recording, histories, block, {event["seq"] for event in candidates if isinstance(event.get("seq"), int)})
+
+
+def _find_among(recording: Recording, histories: Histories, block: Block, numbers: set[int]) -> SentMessage | None:
+    _read_messages(recording, histories, numbers)
+    wanted = (block.session, block.time, block.text)
+    return next((sent for sent in recording.sent.values() if (sent.session, str(sent.time), sent.text) == wanted), None)
 
 
 def _read_messages(recording: Recording, histories: Histories, numbers: set[int]) -> None:
-    """Add the messages with these numbers to a recording, without decoding the lines about other ones."""
-    if not numbers:
-        return
-    alternatives = "|".join(map(str, sorted(numbers)))
-    is_needed = re.compile(rf'"(?:begin"|resend"|seq"\s*:\s*(?:{alternatives})\b)'.encode()).search
-    add_histories(recording, (filter(is_needed, history) for history in histories()))
+    """Replace the messages of a recording by those with these numbers, without decoding the lines about other ones."""
+    recording.sent = {}
+    if numbers:
+        with_number = re.compile(rf'q"\s*:\s*(?:{"|".join(map(str, sorted(numbers)))})\b'.encode())
+        add_histories(recording, (_find_lines(history, _FIRST_NUMBER, with_number) for history in histories()))
+
+
+def _find_lines(texts: Iterable[bytes], *patterns: re.Pattern[bytes]) -> Iterator[bytes]:
+    """Yield the lines that have one of the patterns. A pattern is found quickly if it begins with a rare letter."""
+    for text in texts:
+        starts = {text.rfind(b"\n", 0, match.start()) + 1 for pattern in patterns for match in pattern.finditer(text)}
+        yield from (text[start : text.find(b"\n", start) + 1 or None] for start in sorted(starts))
 
 
 def _list_sessions(histories: Histories) -> list[str]:
     """Return the sessions that are named in the first lines of the histories."""
     sessions = set()
     for history in histories():
-        for event in parse_json_lines(islice(history, 10)):
+        for event in parse_json_lines(islice(chain.from_iterable(map(BytesIO, history)), 10)):
             if isinstance(event.get("session"), str):
                 sessions.add(event["session"])
     return sorted(sessions, key=session_sort_key)

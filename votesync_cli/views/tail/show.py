@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from votesync_cli import system
 from votesync_cli.advice import format_command_line
-from votesync_cli.cluster.engines.base import Engine, NodeStatus
+from votesync_cli.cluster.engines.base import Engine, LogLine, NodeStatus
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_reason
 from votesync_cli.cluster.engines.node_status import ask_node, look_at_nodes
 from votesync_cli.cluster.engines.polling import poll_for
@@ -27,11 +27,11 @@ from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
 from votesync_cli.evidence.cluster_advice import explain_missing_majority
 from votesync_cli.evidence.reading.display import RunReader, open_earlier_logs
 from votesync_cli.evidence.reading.evidence import RunEvidence
-from votesync_cli.evidence.reading.following import ClusterFollower, start_of_last_rounds
+from votesync_cli.evidence.reading.following import ClusterFollower
 from votesync_cli.evidence.reading.locate import ExistingCluster
 from votesync_cli.evidence.reading.round_messages import ByteReader, read_from_files, read_from_project, read_messages
 from votesync_cli.evidence.reading.voting import cluster_logs_votes, logs_votes
-from votesync_cli.evidence.runs.logs import LogFiles, merge_by_time
+from votesync_cli.evidence.runs.logs import LogFiles, merge_by_time, start_of_last_rounds
 from votesync_cli.evidence.runs.store import Run
 from votesync_cli.evidence.votelog.events import ClusterEvent
 from votesync_cli.evidence.votelog.rounds import ROUND, RoundView
@@ -94,6 +94,10 @@ def show_votes(
         return _show_recorded_lines(source, printing, display)
     pipeline = _build_pipeline(display, node_ids, partial(read_from_files, [source.file]))
     since = display.selection.since
+    # The events after the round before the last ones are shown too.
+    shows_last_rounds = not since and not selected and display.selection.wants_rounds
+    if display.keep is not None and shows_last_rounds and (part := reader.read_last_rounds(display.keep + 1)):
+        return print_logs_to_end((LogLine("", line) for line in part.lines), pipeline)
     return print_logs_to_end(
         merge_by_time(reader.read_removed_lines(since), reader.evidence.logs.lines_by_time(since)), pipeline
     )

@@ -17,7 +17,8 @@ from votesync_cli.errors import VotesyncError
 from votesync_cli.escapes import escape_codes
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.finders import find_project_evidence
-from votesync_cli.evidence.reading.following import VIEWER_NICENESS, ClusterFollower, start_of_last_rounds
+from votesync_cli.evidence.reading.following import VIEWER_NICENESS, ClusterFollower
+from votesync_cli.evidence.runs.logs import start_of_last_rounds
 from votesync_cli.evidence.votelog.events import LogReader, RoundEvent
 from votesync_cli.evidence.votelog.rounds import RoundView
 from votesync_cli.evidence.votelog.sampling import Sampler
@@ -28,14 +29,13 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.faults import heal_faults, start_fault
 from votesync_cli.operations.services import apply_action
 from votesync_cli.result import CommandResult, Result, Table
-from votesync_cli.views.explain.lookup import explain_round
+from votesync_cli.views.explain.lookup import explain_round, is_covered
 from votesync_cli.views.timeline.diagram import DiagramScope, Timeline, draw_timeline
 from votesync_cli.views.top.snapshot import DEFAULT_ROUNDS, ClusterSnapshot, RoundMeter, build_snapshot
 
 HISTORY_SECONDS = 60.0  # how much of the vote logs is read for the first screen of `top`
 HISTORY_ROUNDS = 500  # a limit on that, since a busy cluster's last minute takes seconds to read
 SCROLLBACK_ROUNDS = 200
-CONTEXT_SECONDS = 2.0  # how long before a round events may help to explain it
 POLL_SECONDS = 0.25  # how often to read the logs and to check whether the screen was closed
 LOG_LINES = 500  # how much of a node's log is shown
 
@@ -122,15 +122,18 @@ class ClusterControls:
 
     def explain(self, view: RoundView) -> Result:
         """Explain a round, like `votesync explain r7`."""
-        run_evidence = find_project_evidence(self.project, self.engine)
-        index = RunReader(run_evidence).index_votes(since=view.ts - CONTEXT_SECONDS)
-        return explain_round(f"r{view.round}", view.round, index, run_evidence.file_lines())
+        reader = RunReader(find_project_evidence(self.project, self.engine))
+        file = reader.evidence.file_texts
+        return reader.build_near(
+            view.start, lambda votes: explain_round(f"r{view.round}", view.round, votes, file()), is_covered
+        )
 
     def timeline(self, first: RoundView) -> Timeline:
         """Draw the rounds from `first` on, like `votesync timeline --rounds 7..`."""
-        run_evidence = find_project_evidence(self.project, self.engine)
-        index = RunReader(run_evidence).index_votes(since=first.ts - CONTEXT_SECONDS)
-        return draw_timeline(index.read_rounds(index.rounds), DiagramScope(first.round))
+        reader = RunReader(find_project_evidence(self.project, self.engine))
+        part = None if first.start is None else reader.read_part_at(first.start, to_end=True)
+        index = reader.index_votes(part if part and first.round in part.rounds else None)
+        return draw_timeline(index.read_rounds(range(first.round, index.rounds.stop)), DiagramScope(first.round))
 
     def log(self, node: int) -> Result:
         """Return the last lines of a node's log, with events as sentences."""

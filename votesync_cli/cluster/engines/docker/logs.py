@@ -16,9 +16,10 @@ import struct
 import threading
 import time
 from collections import Counter, deque
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from datetime import datetime
 from functools import partial
+from itertools import chain, islice
 from operator import attrgetter
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -45,6 +46,7 @@ _REOPEN_DELAY = 0.2  # seconds before a stream that ended too early is reopened
 _CHUNK_BYTES = 256 * 1024
 _FRAME_HEADER = struct.Struct(">II")  # a byte for stdout or stderr and three zeros; the size
 _BY_TIME = attrgetter("ts")
+_TAIL_LINES = [1000 * 4**power for power in range(7)]  # the last number is more than a log keeps by default
 _RECENT_LINES = 20_000  # how many lines of a stream are remembered to detect duplicates
 
 
@@ -145,7 +147,7 @@ def frames_from_terminal(chunks: Iterable[bytes]) -> Iterator[bytes]:
 
 def read_log(
     api: APIClient, source: LogSource, streams: dict[LogSource, Any] | None = None, **options: Any
-) -> Iterator[LogLine]:
+) -> Generator[LogLine]:
     """Yield the lines of a container, or none if it is gone. `options` are the SDK's `since` or `tail`.
 
     With `streams`, the log is followed, and its stream is stored there so that another thread can close it.
@@ -161,6 +163,27 @@ def read_log(
             yield from lines if streams is None else skip_duplicates(lines)
         finally:
             _close(stream)
+
+
+def read_log_since(api: APIClient, source: LogSource, since: float | None) -> Iterator[LogLine]:
+    """Yield the lines of a container from a time on. Raises: EnvironmentFault.
+
+    With `since` alone, the engine decodes the whole log to skip most of it. With `tail`, it first counts lines from the end,
+    which is ten times as fast. Whether they reach back far enough is checked after the stream has begun, as the log may grow.
+    """
+
+    def begins_earlier(count: int | str) -> bool:
+        with contextlib.closing(read_log(api, source, tail=count)) as lines:
+            return any(line.ts < (since or 0) for line in islice(lines, 1))
+
+    for count in _TAIL_LINES if since and begins_earlier("all") else ():
+        if begins_earlier(count):
+            with contextlib.closing(read_log(api, source, since=since, tail=count)) as lines:
+                first = list(islice(lines, 1))
+                if begins_earlier(count):
+                    yield from chain(first, lines)
+                    return
+    yield from read_log(api, source, since=since)
 
 
 def _open_frames(api: APIClient, source: LogSource, *, follow: bool, **options: Any) -> Any:
@@ -211,7 +234,7 @@ def join_http_chunks(blocks: Iterable[bytes]) -> Iterator[bytes]:
     for block in blocks:
         data += block
         offset = 0
-        chunks = []
+        chunks: list[bytes] = []
         while start := data.find(b"\n", offset) + 1:
             try:
                 size = int(data[offset:start].partition(b";")[0], 16)
@@ -388,7 +411,9 @@ class ContainerLogs:
 
     def _unread(self, source: LogSource, *, follow: bool = False) -> Iterator[LogLine]:
         bookmark = self._bookmarks[source]
-        return bookmark.unread(read_log(self._api, source, self._streams if follow else None, since=bookmark.since))
+        if follow:
+            return bookmark.unread(read_log(self._api, source, self._streams, since=bookmark.since))
+        return bookmark.unread(read_log_since(self._api, source, bookmark.since))
 
     def _put(self, item: LogLine | VotesyncError | None) -> None:
         """Queue a line. Block while the queue is full, unless reading has stopped."""

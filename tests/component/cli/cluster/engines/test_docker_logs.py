@@ -3,7 +3,7 @@
 import queue
 import re
 import threading
-from datetime import datetime
+from datetime import UTC, datetime
 
 import pytest
 from hypothesis import given
@@ -202,6 +202,15 @@ def scene(tmp_path):
 @pytest.fixture
 def container(scene):
     return scene.containers[0]
+
+
+@pytest.mark.parametrize("first", [0, 500, 3000, 4990, 5000])
+def test_the_lines_since_a_time_are_complete_however_far_it_is_from_the_end(scene, container, first):
+    """The engine takes the last `tail` lines, and of those the ones after `since` (daemon/logger/loggerutils/logfile.go)."""
+    start = 1_800_000_000
+    container.written = [f"{datetime.fromtimestamp(start + number, UTC).isoformat()} {number}\n" for number in range(5000)]
+    lines = scene.fake.engine().logs(scene.project, scene.names, follow=False, since=start + first)
+    assert [int(line.line) for line in lines] == list(range(first, 5000))
 
 
 def test_the_raw_log_is_read_completely_and_errors_are_reported(scene, container):

@@ -6,13 +6,13 @@ import pytest
 
 from tests.support.pages import page_data
 from tests.support.run_builders import FakeCluster
-from votesync_cli.evidence.votelog.blocks import parse_file_rounds
+from votesync_cli.evidence.votelog.blocks import RoundQuery, find_round, parse_file_rounds
 from votesync_cli.evidence.votelog.downtimes import find_node_downtimes
 from votesync_cli.evidence.votelog.events import RoundEvent
 from votesync_cli.evidence.votelog.fault_intervals import find_fault_periods
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.views.explain.explanation import build_explanation
-from votesync_cli.views.explain.lookup import explain_line, explain_message
+from votesync_cli.views.explain.lookup import explain_place
 from votesync_cli.views.report.scan import scan_rounds
 from votesync_cli.views.timeline.diagram import DiagramScope, draw_timeline
 from votesync_cli.views.timeline.recorded_page import RecordedPage
@@ -75,12 +75,14 @@ def test_a_diagram_of_a_few_rounds_is_the_same(index, whole):
 
 def test_a_line_is_explained_as_with_all_evidence(index, maker, whole):
     for place in list(parse_file_rounds(maker.file_lines()))[::181]:
-        answer = explain_line("q", place.first_line, index, maker.history_lines, maker.file_lines())
+        answer = explain_place(
+            "q", find_round(maker.file_lines(), RoundQuery(line=place.first_line)), index, maker.history_lines
+        )
         block = answer.file_round.block
         sent = whole.sent[block.session, int(block.text)]
         trace = whole.traces.get(whole.rounds_by_offset.get(place.start))
         assert list(answer.to_json()) == list(build_explanation("q", whole, trace, answer.file_round, sent).to_json())
-    answer = explain_message("q", ("2", 100), index, maker.history_lines, maker.file_lines())
+    answer = explain_place("q", find_round(maker.file_lines(), RoundQuery(message=("2", 100))), index, maker.history_lines)
     assert (answer.round, answer.message.outcome) == (101, "ok")
 
 

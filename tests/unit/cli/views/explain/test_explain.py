@@ -10,15 +10,15 @@ from votesync_cli.evidence.votelog.blocks import RoundQuery, find_round
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.evidence.votelog.text import format_duration
 from votesync_cli.views.explain.explanation import Explanation, build_explanation
-from votesync_cli.views.explain.lookup import explain_line, explain_message, explain_round
+from votesync_cli.views.explain.lookup import explain_message, explain_place, explain_round
 from votesync_cli.views.page import page_in_words, render_page_text
 
 
 def answer(maker: FakeCluster, wanted: RoundQuery, question: str = "made") -> Explanation:
     """What is told of a block of the made-up run, or of its round."""
-    if wanted.message:
-        return explain_message(question, wanted.message, maker.index_votes(), maker.history_lines, maker.file_lines())
-    return explain_line(question, wanted.line, maker.index_votes(), maker.history_lines, maker.file_lines())
+    if place := find_round(maker.file_lines(), wanted):
+        return explain_place(question, place, maker.index_votes(), maker.history_lines)
+    return wanted.message and explain_message(question, wanted.message, maker.index_votes(), maker.history_lines)
 
 
 @pytest.mark.parametrize(("line", "session", "at"), [(1, "1", 0), (2, "1", 0), (3, "0", 1), (6, "3", 2), (8, "0", 0)])
@@ -212,7 +212,7 @@ def test_a_message_whose_round_has_no_logged_decision_has_not_waited_for_its_ack
     maker.now += 20_000_000
     maker.elect(1)
     maker.log_history("1", "ok", seq=1, round=proposal.index, offset=0)
-    explanation = explain_message("", ("1", 1), maker.index_votes(), maker.history_lines, maker.file_lines())
+    explanation = explain_message("", ("1", 1), maker.index_votes(), maker.history_lines)
     assert explanation.longest_wait.text == "to be decided and written, during the election of node 1"
 
 
