@@ -74,7 +74,12 @@ def parser() -> argparse.ArgumentParser:
     options.add_argument("--warm-up", type=float, default=1.0, help="seconds before, which do not count (default: 1)")
     options.add_argument("--repetitions", type=int, help="of each measurement (default: 1 to 200, by benchmark)")
     options.add_argument("--size", type=int, default=16, help="bytes of a message's text (default: 16)")
-    options.add_argument("--only", action="append", metavar="NAME", help="compare, commands, docker-up: only what begins so")
+    options.add_argument(
+        "--only",
+        action="append",
+        metavar="NAME",
+        help="compare, docker-up: what begins so; commands: a row of the last checkout",
+    )
     options.add_argument("--lines", type=int, default=3_000, help="writers: lines of each of the ten processes")
     options.add_argument("--messages", type=int, default=curves.MARKS[-1], help="long-log: how long the log gets")
     options.add_argument(

@@ -76,7 +76,7 @@ LOGS = (
     LogPlan("docker", 80, [300_000]),
     LogPlan("docker", 1024, [30_000]),
     LogPlan("local", 80, [5_000]),
-    LogPlan("local", 80, [300_000]),
+    LogPlan("local", 80, [100_000]),
 )
 
 
@@ -133,7 +133,7 @@ class Program(NamedTuple):
 def measure_commands(
     directory: Path, plans: Sequence[LogPlan], sources: Sequence[Path], only: Sequence[str], repetitions: int
 ) -> Result:
-    """Write each log once, and time the rows that begin with one of `only` at each of its marks, with each checkout.
+    """Write each log once, and time each checkout at each of its marks. `only` limits the rows of the last checkout.
 
     The first checkout runs the clusters, and its figures are the result. Those of the others are only printed.
     """
@@ -149,7 +149,8 @@ def measure_commands(
                 for mark in plan.marks:
                     _grow_log(programs[0], plan.size, mark)
                     for program in programs:
-                        columns[program.source].append(_measure_column(program, plan.size, only, repetitions))
+                        names = only if program is programs[-1] else ()
+                        columns[program.source].append(_measure_column(program, plan.size, names, repetitions))
             finally:
                 down = programs[0].time_command("down")  # it removes the vote logs, so a log has it only at its last mark
             columns[sources[0]][-1]["rows"]["down"] = _summarize("down", [down])
@@ -184,7 +185,7 @@ def _measure_column(program: Program, size: int, only: Sequence[str], repetition
     (program.project / "FILE").write_bytes(content[1:])
     rows = {}
     for name, measure in program.list_rows(content.count(b"\n", 0, middle + 1)).items():
-        if name.startswith(tuple(only) or ""):
+        if name in only or not only:
             try:
                 rows[name] = _summarize(name, [measure() for _ in range(repetitions)])
             except BenchmarkError as error:  # the log took minutes to write, so the other rows are still measured
