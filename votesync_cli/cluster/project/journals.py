@@ -60,10 +60,9 @@ def may_begin_second_log(project: ComposeProject, node: Service) -> bool:
     """
     if not project.node_kind.is_built_in or not is_fresh(node):
         return False
-    try:
+    is_first_member = False
+    with suppress_and_log(ConfigError):  # the node itself refuses an invalid list
         is_first_member = parse_peers("PEERS", node.environment.get("PEERS", "")).keys() == {node.id}
-    except ConfigError:
-        return False  # the node itself refuses to start
     has_marker = os.path.lexists(find_markers_dir(project) / f"node_{node.id}")
     return is_first_member and not has_marker and not all(map(is_fresh, project.nodes))
 
