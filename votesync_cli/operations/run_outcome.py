@@ -317,5 +317,6 @@ def gather_facts(report: Report, run_evidence: RunEvidence, evidence: Evidence) 
         is_built_in=not evidence.may_be_custom,
         is_only_text=not (run_evidence.project or run_evidence.run or run_evidence.directory),
         may_be_stale=report.may_be_stale,
+        is_restored=bool(evidence.restored_size),
         is_repaired=any(repair.ts >= run_evidence.began_at for repair in report.repairs),
     )

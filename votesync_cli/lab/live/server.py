@@ -78,7 +78,7 @@ def build_page_app(guard: Guard, render_page: Callable[[], str], live: LiveHandl
 
     async def open_once(_: Request) -> Response:
         if not guard.use_ticket():
-            return PlainTextResponse("This address has been used already. Open the one that `votesync live` printed.\n", 410)
+            return PlainTextResponse("This address has been used already. Open the one that the server printed.\n", 410)
         return RedirectResponse(f"{guard.path}#key={guard.key}" if live else guard.path)
 
     routes = [Route("/", lambda _: HTMLResponse(render_page()))]
