@@ -88,8 +88,9 @@ def report(
     if markdown is not None:
         save_page(markdown, [render_markdown(model)])
     result = model.verdict.conclusion.page if model.verdict else [": ".join(build_headline(model))]
+    rows = list(model.to_json()) if global_options.json else []  # they list every round
     # The exit code says that the report was written, whatever the result is.
-    return CommandResult((*model.story, *list_last_steps(model), *list_answer_tables(model), *result), list(model.to_json()))
+    return CommandResult((*model.story, *list_last_steps(model), *list_answer_tables(model), *result), rows)
 
 
 def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False, run: str = "") -> RunReport:

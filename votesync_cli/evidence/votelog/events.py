@@ -117,7 +117,7 @@ class LogReader:
         if term > position.term:
             position = LogPosition(position.cluster, term)
         log.seq += 1
-        event.term = max(0, term)
+        event.term = term if term > 0 else 0
         event.seq = log.seq
         event.position_before = position
         event.read_at = now

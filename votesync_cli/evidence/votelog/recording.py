@@ -18,7 +18,7 @@ from votesync_cli.cluster.project.spec import node_service_name, parse_node_serv
 from votesync_cli.errors import check_format
 from votesync_cli.evidence.votelog.clocks import Clocks, measure_zero
 from votesync_cli.evidence.votelog.custom_run import CustomRun
-from votesync_cli.evidence.votelog.events import Ballot, Event, LogReader, Members, Start
+from votesync_cli.evidence.votelog.events import Ballot, Event, LogReader, Members, RoundEvent, Start
 from votesync_cli.evidence.votelog.rounds import RoundTrace, RoundView, assemble_rounds
 from votesync_cli.jsonlines import parse_json_lines
 
@@ -174,11 +174,16 @@ def _align_events(events: Sequence[Event], base: int, recording: Recording) -> l
         if shift:
             recording.wall_clock_events += 1
         t = event.t + shift
-        t = latest[node] = max(t, latest.get(node, t))
+        if t < latest.get(node, t):
+            t = latest[node]
+        latest[node] = t
         aligned.append(event if t == event.t else event.copy_with(t=t))
     fault_news = FaultNews()
-    ordered = sorted(aligned, key=attrgetter("t"))
-    return [event.copy_with(is_duplicate=True) if fault_news.is_repeated(event) else event for event in ordered]
+    aligned.sort(key=attrgetter("t"))
+    for index, event in enumerate(aligned):
+        if not isinstance(event, RoundEvent) and fault_news.is_repeated(event):
+            aligned[index] = event.copy_with(is_duplicate=True)
+    return aligned
 
 
 def read_history(lines: Iterable[bytes], recording: Recording, shift: int = 0) -> int:

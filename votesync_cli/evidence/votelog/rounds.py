@@ -13,7 +13,10 @@ from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from itertools import groupby
+from operator import attrgetter
 from typing import Any, ClassVar, Literal, NamedTuple
+
+import msgspec
 
 from votesync_cli.evidence.votelog.events import (
     Ballot,
@@ -39,6 +42,9 @@ MAX_ROUNDS_PER_VOTE = 65_536  # rounds that a single vote can cover
 MAX_LOST_ROUNDS = 256  # rounds that a leader may have proposed without any of them being decided
 MAX_SPARE_TRACES = 256  # traces without a proposal that may accumulate before they are removed
 
+_MENTION_ORDER = attrgetter("term", "ts", "node", "seq")
+_REPORT_ORDER = attrgetter("term", "round")
+_LOG_ORDER = attrgetter("term", "seq")
 
 VoteKind = Literal["yes", "late", "no", "silent"]
 VOTE_KINDS: tuple[VoteKind, ...] = ("yes", "late", "no", "silent")
@@ -115,8 +121,7 @@ class RoundTrace:
         return voters
 
 
-@dataclass(frozen=True, slots=True)
-class RoundView:
+class RoundView(msgspec.Struct, frozen=True):  # a frozen dataclass takes ten times as long to create
     """One round: what was proposed, who voted how, who wrote.
 
     `state` is `written` (to the shared file), `decided` (the logs end before it was written), `open` (the logs end before it
@@ -135,8 +140,8 @@ class RoundView:
     count: int | None
     start: int | None
     end: int | None
-    messages: Mapping[int, NodeMessages] = field(default_factory=dict)
-    votes: Mapping[int, VoteView] = field(default_factory=dict)
+    messages: Mapping[int, NodeMessages] = msgspec.field(default_factory=dict)
+    votes: Mapping[int, VoteView] = msgspec.field(default_factory=dict)
     quorum_us: int | None = None
     written_us: int | None = None
     turns: tuple[TurnView, ...] = ()
@@ -234,7 +239,7 @@ class RoundAssembler:
                     proposal.decided = event
             case Written():
                 trace.written.append(event)
-                insort(self._written, event, key=lambda report: (report.term, report.round))
+                insort(self._written, event, key=_REPORT_ORDER)
             case Grant():
                 trace.grants.append(event)
             case Turn():
@@ -246,9 +251,10 @@ class RoundAssembler:
         trace.votes.append(vote)
         if vote.ok and vote.digest:  # a killed leader may not have logged its last ballots
             self._add_proposal(trace, vote.digest, vote)
-        first_round = max(vote.first, vote.round - MAX_ROUNDS_PER_VOTE, self.last_emitted + 1)
-        for index in range(first_round, vote.round):
-            self.trace(index).votes.append(vote)
+        if vote.first < vote.round:
+            first_round = max(vote.first, vote.round - MAX_ROUNDS_PER_VOTE, self.last_emitted + 1)
+            for index in range(first_round, vote.round):
+                self.trace(index).votes.append(vote)
 
     def trace(self, index: int) -> RoundTrace:
         """Return the trace of a round, and create it if there is none."""
@@ -260,10 +266,11 @@ class RoundAssembler:
     def _add_proposal(self, trace: RoundTrace, digest: str, event: RoundEvent) -> Proposal:
         if not trace.proposals:
             heapq.heappush(self._order, trace.round)
-        proposal = trace.proposals.setdefault(digest, Proposal(digest, event))
-        proposal.first_event = min(
-            proposal.first_event, event, key=lambda mention: (mention.term, mention.ts, mention.node, mention.seq)
-        )
+        proposal = trace.proposals.get(digest)
+        if proposal is None:
+            proposal = trace.proposals[digest] = Proposal(digest, event)
+        elif _MENTION_ORDER(event) < _MENTION_ORDER(proposal.first_event):
+            proposal.first_event = event
         return proposal
 
     # --- how a round ended ---
@@ -280,7 +287,7 @@ class RoundAssembler:
         candidates: list[Event] = [event for event in self._repairs if event.end >= ballot.end and event.term >= ballot.term]
         if written is not None:
             candidates.append(written)
-        return min(candidates, key=lambda event: (event.term, event.seq), default=None)
+        return min(candidates, key=_LOG_ORDER, default=None)
 
     def last_known_event(self, index: int) -> Event:
         """Return the last known event of a round that was never reported as written."""
@@ -458,8 +465,10 @@ def _vote_applies(vote: Vote, index: int, proposal: Proposal, end: Event, *, nee
 
 def _turns_with_stand_ins(first: Grant, grants: Collection[Grant]) -> tuple[TurnView, ...]:
     """Return the turns, with the leader as stand-in where it wrote for an absent owner. Later grants override earlier ones."""
+    if len(grants) == 1 and not first.absent:
+        return first.turns
     turns = list(first.turns)
-    for grant in sorted(grants, key=lambda grant: (grant.term, grant.seq)):
+    for grant in sorted(grants, key=_LOG_ORDER):
         for index in range(grant.turn - first.turn, len(turns)):
             owner = turns[index].owner
             stand_in = grant.node if owner in grant.absent and owner != grant.node else None
