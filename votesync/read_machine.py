@@ -331,7 +331,7 @@ class Read:
     def _refusal_error(self, refusal: NodeFailed) -> Exception:
         if refusal.cause is FailureCause.TOO_OLD:
             return ReadUnavailable(
-                "The file is not on this machine, and the nodes are too old to send it. Upgrade them with `votesync up`."
+                "The file is not on this machine, and the nodes do not send it. They are either your own, or too old."
             )
         if refusal.cause is FailureCause.OTHER_CLUSTER and self._cursor.position:
             return self._cursor.mismatch_error(str(refusal))

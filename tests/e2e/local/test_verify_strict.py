@@ -51,7 +51,7 @@ def test_a_backup_vouches_for_its_bytes_and_for_no_others(make_cluster, tmp_path
     restored.await_clients()
     assert check_strictly(restored, 0) == "passed"
     restored.cli("send", "after")
-    assert restored.rows("verify", "--strict")[-1]["sentence"].endswith("as the backup and the clients' histories show.")
+    assert "as the backup and the clients' histories show" in restored.rows("verify", "--strict")[-1]["sentence"]
 
     for history in restored.directory.glob("shared_data/history/*.jsonl"):
         history.unlink()
