@@ -65,6 +65,12 @@ class Coverage(NamedTuple):
         is_blind = self.lease and (self.lease.is_ineffective or shows_one_waiter(self.lease.kernel))
         return Counter() if is_blind else +Counter({node: self.test.tested[node] for node in self.list_rivals()})
 
+    def count_required_delays(self) -> int:
+        """Return how many delays a result needs: one for each node, unless the whole program has fewer turns."""
+        test = self.test
+        has_seen_all = test.plan.starts_nodes and test.has_file_stopped and len(self.count_tested_writes()) > 1
+        return min(len(self.names), test.turns.total()) if has_seen_all else len(self.names)
+
 
 def list_objections(coverage: Coverage, ending: Ending, last_steps: Sequence[tuple[str, str]]) -> Iterator[Finding]:
     """Yield what rules a "yes" out although no mistake is proven. The `last_steps` are those of the test's doubt."""

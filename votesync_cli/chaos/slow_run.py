@@ -191,7 +191,7 @@ class SlowRun(ChaosRun):
             tested=self._count_tested_faults(),
             minimum=1,
             delays_writes=True,
-            required_delays=len(self.nodes),
+            required_delays=coverage.count_required_delays(),
             tested_writes=tested.total(),
             tested_writers=len(tested),
             writes_by_node=dict(writes),

@@ -9,7 +9,7 @@ from votesync_cli.chaos.accesses import Done, Update
 from votesync_cli.chaos.lease import Lease
 from votesync_cli.chaos.lost_updates import Loss
 from votesync_cli.chaos.slow_gaps import Coverage, describe_lease, excuse_crashes, list_gaps, list_objections
-from votesync_cli.chaos.slow_machine import SlowTest
+from votesync_cli.chaos.slow_machine import Progress, SlowTest
 from votesync_cli.chaos.slow_plan import SlowPlan, draw_delays
 from votesync_cli.cluster.project.dependencies import COMPLETED, DependencyGraph
 
@@ -85,6 +85,13 @@ def test_a_change_without_a_traced_call_rules_out_a_yes():
     (objection,) = list_objections(coverage, "finished", ())
     assert objection.answer == "not tested"
     assert objection.text.startswith("the file changed without a call that the test has traced")
+
+
+@pytest.mark.parametrize(("have_nodes_ended", "count"), [(True, 2), (False, 3)])
+def test_two_nodes_beside_a_coordinator_need_only_one_turn_each_if_that_is_all(have_nodes_ended, count):
+    coverage = describe("ab")[0]._replace(names={name: name for name in "abc"})
+    coverage.test.handle_event(0.0, Progress(have_nodes_ended=have_nodes_ended))
+    assert coverage.count_required_delays() == count
 
 
 def test_a_traced_test_of_all_nodes_has_no_gap():
