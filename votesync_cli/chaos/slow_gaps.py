@@ -148,6 +148,8 @@ def _explain_untested_writes(coverage: Coverage, project: ComposeProject) -> str
         return f"No container wrote to {project.output.name}. Check that the nodes write to this file, or raise --for."
     if not coverage.has_file_changed:
         return "The file did not grow during the test."
+    if lease and coverage.tracer and coverage.test.history.writers:
+        return "The lease held none after the tracer had ended."
     if coverage.test.history.writers or (lease and lease.was_held and not coverage.test.turns):
         return "The test ended before it could hold one."
     if not lease or lease.was_held:

@@ -78,6 +78,8 @@ def test_a_change_to_the_lease_is_named_with_its_reason():
     coverage = describe("ab", kernel="6.1")[0]._replace(tracer=SimpleNamespace(problem="A node uses mmap."))
     assert describe_lease(coverage, PROJECT).startswith("A node uses mmap. The test used a lease, which sees no reads")
     assert describe_lease(coverage._replace(lease=None), PROJECT) == ""
+    coverage.test.tested.clear()
+    assert next(list_gaps(coverage, PROJECT, (), "finished")).endswith("The lease held none after the tracer had ended.")
 
 
 def test_a_change_without_a_traced_call_rules_out_a_yes():
