@@ -20,7 +20,12 @@ from votesync_cli.cluster.project.file_set import has_same_content
 from votesync_cli.cluster.project.node_source import find_source_edits
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.errors import Inconclusive
-from votesync_cli.evidence.reading.checking import add_earlier_failures, check_with_own_votes, read_for_checker
+from votesync_cli.evidence.reading.checking import (
+    add_earlier_failures,
+    check_with_own_votes,
+    read_for_checker,
+    read_journals_ahead,
+)
 from votesync_cli.evidence.reading.earlier_starts import describe_failed_start, describe_lost_beginning
 from votesync_cli.evidence.reading.evidence import (
     NO_OVERRIDES,
@@ -149,15 +154,15 @@ def _check_and_explain(run_evidence: RunEvidence, options: CheckOptions) -> tupl
     project = run_evidence.project
     if not (project or run_evidence.directory):
         run_evidence.require_file()
-    evidence = read_for_checker(run_evidence, keep_logs=options.keeps_logs)
-    evidence = replace(evidence, is_project=evidence.is_project and options.request.can_advise)
-    with open_checked_text(run_evidence, options) as (text, differences):
+    with open_checked_text(run_evidence, options) as (text, differences), read_journals_ahead(text) as journals_ahead:
+        evidence = read_for_checker(run_evidence, keep_logs=options.keeps_logs)
+        evidence = replace(evidence, is_project=evidence.is_project and options.request.can_advise)
         if differences:
             note = f"This copy has {' and '.join(differences)}; only its text is checked."
             evidence = replace(evidence, notes=(*evidence.notes, Note(note)))
         with options.show_progress(text.size) as progress:
             try:
-                report, evidence = check_with_own_votes(text, evidence, progress)
+                report, evidence = check_with_own_votes(text, evidence, progress, journals_ahead)
             except Inconclusive as error:  # the nodes may hang before they have written anything
                 evidence = _add_write_obstacle(evidence, run_evidence)
                 raise explain_missing_file(error, text, evidence, options.request) from error

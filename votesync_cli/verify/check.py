@@ -26,6 +26,7 @@ from votesync_cli.verify.findings import (
     printable_text,
 )
 from votesync_cli.verify.history import Histories
+from votesync_cli.verify.journal_evidence import NodeJournal
 from votesync_cli.verify.mistakes import MAX_BLOCKS, MAY_BE_MISSING, ClientTally, SentMessages, find_mixed_blocks
 from votesync_cli.verify.normalize import BYTE_ORDER_MARK, find_saved_form
 from votesync_cli.verify.promises import JOURNALS, RULES
@@ -53,6 +54,9 @@ from votesync_cli.verify.vote_evidence import VoteIndex
 
 _BLOCK_LINES = 2
 _PLAIN_TEXT_HINT = "It has to be plain UTF-8, without a byte order mark, and with LF at the end of each line."
+
+# It waits for the journals if another process compares them with the file, and otherwise returns none.
+JournalsAhead = Callable[[], Sequence[NodeJournal]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,13 +111,14 @@ def check(
     size: int | None = None,
     progress: Callable[[int], None] | None = None,
     observers: Sequence[Callable[[BlockBatch], None]] = (),
+    journals_ahead: JournalsAhead = tuple,
 ) -> Report:
     """Check one file, or its first `size` bytes. `observers` get its blocks in the same pass.
 
     Raises: OSError if the file cannot be read.
     """
     with path.open("rb", buffering=0) as file:
-        return _Checker(path, file, evidence).run(size, progress, observers)
+        return _Checker(path, file, evidence, journals_ahead).run(size, progress, observers)
 
 
 def check_missing(path: Path, evidence: Evidence) -> Report:
@@ -126,7 +131,8 @@ def check_missing(path: Path, evidence: Evidence) -> Report:
 class _Checker:
     """One check of an open file."""
 
-    def __init__(self, path: Path, file: BinaryIO, evidence: Evidence) -> None:
+    def __init__(self, path: Path, file: BinaryIO, evidence: Evidence, journals_ahead: JournalsAhead = tuple) -> None:
+        self._journals_ahead = journals_ahead
         self._path = path
         self._file = file
         self._evidence = evidence
@@ -385,7 +391,7 @@ class _Checker:
         facts = KnownFile(
             checked_size, owners, is_final=not evidence.is_running, written=written, is_project=evidence.is_project
         )
-        return JournalChecker(self._file, evidence.journals, facts)
+        return JournalChecker(self._file, evidence.journals, facts, self._journals_ahead())
 
     def _make_verdicts(self, results: Sequence[RuleResult]) -> tuple[Verdict, ...]:
         """Return the verdicts in the order of `RULES`. A rule without a result is NOT CHECKED."""

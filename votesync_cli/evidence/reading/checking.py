@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import contextlib
 import os
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import chain
@@ -30,10 +31,12 @@ from votesync_cli.evidence.runs.logs import ClusterLogs
 from votesync_cli.evidence.runs.verdicts import Row, RunVerdict
 from votesync_cli.notes import Note, UnansweredMessage
 from votesync_cli.result import plural
-from votesync_cli.verify.check import Evidence, check, check_missing
+from votesync_cli.second_process import call_in_second_process
+from votesync_cli.verify.check import Evidence, JournalsAhead, check, check_missing
 from votesync_cli.verify.client_starts import ClientStart, ClientStarts
 from votesync_cli.verify.conclusion import Result
 from votesync_cli.verify.history import Histories, read_histories
+from votesync_cli.verify.journal_evidence import read_journals_of
 from votesync_cli.verify.own_votes import select_own_votes
 from votesync_cli.verify.promises import RULES, VOTES
 from votesync_cli.verify.reader import BlockBatch
@@ -43,9 +46,18 @@ from votesync_cli.verify.verdict import Report, Status, Verdict, add_notes, diag
 from votesync_cli.verify.vote_evidence import VoteIndex, load_votes
 from votesync_cli.verify.wording import NO_VOTE_EVENTS
 
+MIN_BYTES_AHEAD = 4 * 1024 * 1024  # the journals of a smaller file are read in less time than a process needs to start
+
+
+def read_journals_ahead(run_evidence: RunEvidence) -> contextlib.AbstractContextManager[JournalsAhead]:
+    """Have a second process compare the journals with a large file, while this one reads the other evidence."""
+    if run_evidence.size >= MIN_BYTES_AHEAD and run_evidence.file.is_file() and (journals := _find_journals(run_evidence)):
+        return call_in_second_process(read_journals_of, run_evidence.file, journals)
+    return contextlib.nullcontext(tuple)
+
 
 def check_with_own_votes(
-    run_evidence: RunEvidence, evidence: Evidence, progress: Callable[[int], None] | None
+    run_evidence: RunEvidence, evidence: Evidence, progress: Callable[[int], None] | None, journals_ahead: JournalsAhead = tuple
 ) -> tuple[Report, Evidence]:
     """Check the file, and return the report with the evidence that it rests on. Raises: as `require_file`.
 
@@ -56,9 +68,9 @@ def check_with_own_votes(
     absent = {message.block for message in unanswered if message.is_given_up}
     # A stop may free a lock, so that the other nodes still write what had hung until then.
     stalled = {message.block for message in unanswered if had_waited_long(message, run_evidence.stopped_at)}
-    report = _check_once(run_evidence, evidence, progress, [partial(drop_written, absent)])
+    report = _check_once(run_evidence, evidence, progress, [partial(drop_written, absent)], journals_ahead)
     if own_evidence := _drop_other_histories(run_evidence, evidence, report):
-        own_report = _check_once(run_evidence, own_evidence, None, ())
+        own_report = _check_once(run_evidence, own_evidence, None, (), tuple)
         if _count_vote_violations(own_report) != _count_vote_violations(report):
             report = own_report
             evidence = own_evidence
@@ -88,6 +100,7 @@ def _check_once(
     evidence: Evidence,
     progress: Callable[[int], None] | None,
     observers: Sequence[Callable[[BlockBatch], None]],
+    journals_ahead: JournalsAhead,
 ) -> Report:
     file = run_evidence.file
     is_expected = run_evidence.is_live or evidence.recorded_size is not None  # a run may have been recorded without its file
@@ -99,7 +112,7 @@ def _check_once(
         # Nothing can be checked, but the caller still has the earlier failure to show.
         return Report(str(file), size=0, blocks=0, rounds=0, sessions=0, seconds=0.0, verdicts=())
     run_evidence.require_file()
-    report = check(file, evidence, run_evidence.size if file.is_file() else None, progress, observers)
+    report = check(file, evidence, run_evidence.size if file.is_file() else None, progress, observers, journals_ahead)
     if not evidence.node_kind.is_built_in and not evidence.votes:
         return report
     if any(verdict.rule == "majority" for verdict in report.unchecked) and not (report.failed and evidence.votes):
@@ -138,16 +151,13 @@ def _drop_other_histories(run_evidence: RunEvidence, evidence: Evidence, report:
         checker = JournalChecker(empty, evidence.journals, KnownFile(0))
     if checker.log_end < report.size and not any(verdict.rule == "agreement" for verdict in report.failed):
         return None  # the logs may be the only evidence against the end of the file
-    own = select_own_votes(_chain_vote_logs(run_evidence), checker.journals)
+    lines = chain(read_vote_logs(run_evidence.earlier_runs), run_evidence.logs.lines_by_node())
+    own = select_own_votes(lines, checker.journals)
     if not own.other_rounds:
         return None
     votes = load_votes(own.lines)
     note = f"Left out: {plural(own.other_rounds, 'round')} in the vote logs that no journal has, as after a restore."
     return replace(evidence, votes=votes if votes.event_count else None, notes=(*evidence.notes, Note(note)))
-
-
-def _chain_vote_logs(run_evidence: RunEvidence) -> Iterable[bytes]:
-    return chain(read_vote_logs(run_evidence.earlier_runs), run_evidence.logs.lines_by_node())
 
 
 def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> Evidence:
@@ -225,9 +235,8 @@ def _read_votes(run_evidence: RunEvidence, notes: list[Note], keep_logs: bool) -
     cluster = run_evidence.logs if isinstance(run_evidence.logs, ClusterLogs) else None
     deadline = time.monotonic() + ROUND_END_WAIT_SECONDS
     while True:
-        if cluster and keep_logs:
-            cluster.take_snapshot()
-        votes = load_votes(_chain_vote_logs(run_evidence))
+        lines = cluster.take_snapshot() if cluster and keep_logs else run_evidence.logs.lines_by_node()
+        votes = load_votes(chain(read_vote_logs(run_evidence.earlier_runs), lines))
         if cluster and not run_evidence.node_kind.is_built_in and not votes.event_count:
             notes.append(Note(NO_VOTE_EVENTS, repeats_table=True))
             return votes

@@ -126,9 +126,13 @@ class ClusterLogs:
         self.is_growing = any(node.state == "running" for node in self.nodes)
         self._snapshot: list[bytes] | None = None
 
-    def take_snapshot(self) -> None:
-        """Read the logs into memory, so that all readers of `lines_by_node` get the same lines and the engine is asked once."""
-        self._snapshot = list(self._fetch())
+    def take_snapshot(self) -> Iterator[bytes]:
+        """Yield the lines of all nodes, and keep them, so that `lines_by_node` returns the same without asking the engine."""
+        lines = []
+        for line in self._fetch():
+            lines.append(line)
+            yield line
+        self._snapshot = lines
 
     def lines_by_node(self) -> Iterable[bytes]:
         """Return the lines of all nodes, one node after the other."""
