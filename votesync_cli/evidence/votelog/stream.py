@@ -11,7 +11,7 @@ arrive does not matter. A node that has been silent for `HOLD_BACK_SECONDS` is n
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -88,6 +88,15 @@ class VoteStream:
         if event is not None:
             self._add_event(event)
         return event
+
+    def read_old_lines(self, lines: Iterable[str]) -> Iterator[list[StreamItem]]:
+        """Add lines that were logged before, and yield the items that are ready, in batches."""
+        for number, line in enumerate(lines, 1):
+            if '"event":"turn"' not in line:  # a round takes its turns from the grants, so these need no decoding
+                self.add_line(line)
+            if number % 500 == 0:
+                yield self.take_ready()
+        yield self.take_ready()
 
     def mark_silent(self, node: int) -> None:
         """Do not wait for a node until it logs something again."""

@@ -164,12 +164,8 @@ def print_logs_to_end(lines: Iterator[LogLine], pipeline: TailPipeline, written:
     with the last of those, and returns up to which round the cluster has written by now. The rounds up to there are left out.
     """
     pipeline.live_from = math.inf  # all items are backlog, even those that are logged meanwhile or dated in the future
-    for number, line in enumerate(lines):
-        if '"event":"turn"' not in line.line:  # `tail` takes the turns from the grants, so these need no decoding
-            pipeline.stream.add_line(line.line)
-        if number % 500 == 0:
-            pipeline.print_selected(pipeline.stream.take_ready())
-    pipeline.print_selected(pipeline.stream.take_ready())
+    for items in pipeline.stream.read_old_lines(line.line for line in lines):
+        pipeline.print_selected(items)
     remaining = pipeline.stream.close()
     last_unwritten = max(map(_unwritten_round, remaining), default=0)
     written_by_now = 0

@@ -47,9 +47,9 @@ def take_cluster_snapshot(engine: Engine, project: ComposeProject, history_secon
     meter = RoundMeter()
     since = _start_of_history(engine, project, history_seconds)
     try:
-        for line in engine.logs(project, project.vote_loggers, follow=False, since=since or None):
-            stream.add_line(line.line, time.monotonic())
-            meter.add_items(stream.take_ready())
+        lines = engine.logs(project, project.vote_loggers, follow=False, since=since or None)
+        for items in stream.read_old_lines(line.line for line in lines):
+            meter.add_items(items)
         meter.add_items(stream.close())
     except VotesyncError:  # the nodes' status is still useful without logs
         log_suppressed_error()

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import contextlib
 import heapq
+import math
 import queue
 import struct
 import threading
@@ -46,7 +47,8 @@ _REOPEN_DELAY = 0.2  # seconds before a stream that ended too early is reopened
 _CHUNK_BYTES = 256 * 1024
 _FRAME_HEADER = struct.Struct(">II")  # a byte for stdout or stderr and three zeros; the size
 _BY_TIME = attrgetter("ts")
-_TAIL_LINES = [1000 * 4**power for power in range(7)]  # the last number is more than a log keeps by default
+_FIRST_TAIL = 1000  # lines from the end at which the search for a time begins
+_MAX_TAIL = 5_000_000  # more lines than a log keeps by default
 _RECENT_LINES = 20_000  # how many lines of a stream are remembered to detect duplicates
 
 
@@ -92,7 +94,7 @@ class LogPosition:
                 is_new = True
             if line.ts != self._last_time:
                 self._last_time = line.ts
-                self._seen = Counter()
+                self._seen.clear()
             self._seen[hash(line.line)] += 1
             yield line
 
@@ -172,17 +174,25 @@ def read_log_since(api: APIClient, source: LogSource, since: float | None) -> It
     which is ten times as fast. Whether they reach back far enough is checked after the stream has begun, as the log may grow.
     """
 
-    def begins_earlier(count: int | str) -> bool:
+    def find_time(count: int | str) -> float:
         with contextlib.closing(read_log(api, source, tail=count)) as lines:
-            return any(line.ts < (since or 0) for line in islice(lines, 1))
+            return next((line.ts for line in lines), math.inf)
 
-    for count in _TAIL_LINES if since and begins_earlier("all") else ():
-        if begins_earlier(count):
+    count = _FIRST_TAIL if since and find_time("all") < since else _MAX_TAIL
+    later_count, later_time = 0, math.inf
+    while since and count < _MAX_TAIL:
+        first_time = find_time(count)
+        if first_time < since:
             with contextlib.closing(read_log(api, source, since=since, tail=count)) as lines:
                 first = list(islice(lines, 1))
-                if begins_earlier(count):
+                if find_time(count) < since:
                     yield from chain(first, lines)
                     return
+        # The next count is a little more than the rate of the last lines suggests, and up to eight times this one.
+        rate = (count - later_count) / (later_time - first_time) if first_time < later_time < math.inf else 0
+        missing = rate * (first_time - since) if rate else math.inf
+        later_count, later_time = count, first_time
+        count = int(min(8 * count, 1.2 * (count + max(0, missing))))
     yield from read_log(api, source, since=since)
 
 
@@ -193,15 +203,22 @@ def _open_frames(api: APIClient, source: LogSource, *, follow: bool, **options: 
         has_terminal = bool(api.inspect_container(source.container)["Config"].get("Tty"))
     response = request_log(api, source.container, may_idle=follow and has_terminal, timestamps=1, follow=int(follow), **options)
     if has_terminal:
-        return CancellableStream(frames_from_terminal(_read_until_closed(response)), response)
+        return CancellableStream(frames_from_terminal(_read_until_closed(response.iter_content(_CHUNK_BYTES))), response)
+    if not follow:
+        return _read_frames(response)
     client: Any = api  # the SDK's reader of frames is not public. It switches the timeout off itself.
     return CancellableStream(client._multiplexed_response_stream_helper(response), response)
 
 
-def _read_until_closed(response: Response) -> Iterator[bytes]:
+def _read_frames(response: Response) -> Iterator[bytes]:
+    with response:
+        yield from chain.from_iterable(split_frames(_read_until_closed(_read_body(response))))
+
+
+def _read_until_closed(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Yield the chunks of a response. Like the SDK's streams, it ends without an error if the connection is closed."""
     with suppress_and_log(ChunkedEncodingError):
-        yield from response.iter_content(_CHUNK_BYTES)
+        yield from chunks
 
 
 def request_log(api: APIClient, container: str, *, may_idle: bool = False, **options: Any) -> Response:
@@ -220,12 +237,15 @@ def raw_log(service: str, request: Callable[[], Response]) -> Iterator[bytes]:
     Raises: EnvironmentFault.
     """
     with translate_sdk_errors(f"read the log of {service}"), request() as response:
-        blocks = response.iter_content(_CHUNK_BYTES)
-        if response.raw.chunked and "Content-Encoding" not in response.headers:
-            # Each line is a chunk of its own, and urllib3 takes longer for a chunk than the checker takes for the line.
-            body: Any = response.raw
-            blocks = join_http_chunks(iter(partial(body._fp.fp.read1, _CHUNK_BYTES), b""))
-        yield from strip_frame_headers(blocks)
+        yield from map(b"".join, split_frames(_read_body(response)))
+
+
+def _read_body(response: Response) -> Iterator[bytes]:
+    if not response.raw.chunked or "Content-Encoding" in response.headers:
+        return response.iter_content(_CHUNK_BYTES)
+    # Each line is a chunk of its own, and urllib3 takes longer for a chunk than the checker takes for the line.
+    body: Any = response.raw
+    return join_http_chunks(iter(partial(body._fp.fp.read1, _CHUNK_BYTES), b""))
 
 
 def join_http_chunks(blocks: Iterable[bytes]) -> Iterator[bytes]:
@@ -260,8 +280,8 @@ def _check_status(response: Response) -> None:
         create_api_error_from_http_exception(error)
 
 
-def strip_frame_headers(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    """Remove the frame headers from a stream.
+def split_frames(chunks: Iterable[bytes]) -> Iterator[list[bytes]]:
+    """Yield the frames that each chunk of a stream completes, without their headers.
 
     A container with a terminal (`tty: true`) has no frames; its output is passed on as it is.
     """
@@ -285,7 +305,7 @@ def strip_frame_headers(chunks: Iterable[bytes]) -> Iterator[bytes]:
             bodies.append(data[offset:])
             offset = len(data)
         rest = data[offset:]
-        yield b"".join(bodies)
+        yield bodies
 
 
 class ContainerLogs:

@@ -4,6 +4,7 @@ import queue
 import re
 import threading
 from datetime import UTC, datetime
+from itertools import chain
 
 import pytest
 from hypothesis import given
@@ -18,7 +19,7 @@ from votesync_cli.cluster.engines.docker.logs import (
     frames_from_terminal,
     join_http_chunks,
     lines_from_frames,
-    strip_frame_headers,
+    split_frames,
 )
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import EnvironmentFault
@@ -74,7 +75,7 @@ def test_the_raw_log_survives_any_splitting_of_its_frames(bodies, step):
     heads = [bytes([1 + number % 2, 0, 0, 0]) + len(body).to_bytes(4, "big") for number, body in enumerate(bodies)]
     stream = b"".join(head + body for head, body in zip(heads, bodies, strict=True))
     chunks = (stream[place : place + step] for place in range(0, len(stream), step))
-    assert b"".join(strip_frame_headers(chunks)) == b"".join(bodies)
+    assert b"".join(chain(*split_frames(chunks))) == b"".join(bodies)
 
 
 @given(st.lists(st.binary(min_size=1, max_size=40) | st.just(b"\r\n0\r\n"), max_size=8), st.integers(1, 50))
@@ -91,7 +92,7 @@ def test_an_answer_without_its_last_chunk_is_not_a_whole_log(body):
 
 
 def test_the_raw_log_of_a_container_with_a_terminal_has_no_frames():
-    assert b"".join(strip_frame_headers([b'{"ts":', b"1}\n", b"more\n"])) == b'{"ts":1}\nmore\n'
+    assert b"".join(chain(*split_frames([b'{"ts":', b"1}\n", b"more\n"]))) == b'{"ts":1}\nmore\n'
 
 
 @given(st.integers(1, 200))
