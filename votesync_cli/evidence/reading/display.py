@@ -29,7 +29,7 @@ from votesync_cli.evidence.runs.recorded_services import has_other_nodes
 from votesync_cli.evidence.runs.store import Run
 from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.evidence.votelog.clocks import Clocks
-from votesync_cli.evidence.votelog.log_index import VoteLogIndex
+from votesync_cli.evidence.votelog.log_index import WINDOW_ROUNDS, VoteLogIndex
 from votesync_cli.evidence.votelog.log_part import MARGIN_ROUNDS, LogPart, check_part
 from votesync_cli.evidence.votelog.recording import (
     ManualAction,
@@ -38,11 +38,11 @@ from votesync_cli.evidence.votelog.recording import (
     parse_chaos_actions,
     parse_manual_actions,
 )
-from votesync_cli.evidence.votelog.sampling import LINES_PER_ROUND
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.progress import print_progress
 
 T = TypeVar("T")
+_MAX_PART_LINES = 100_000  # all lines of a part are decoded, so the index of the whole logs is faster than a longer one
 _MARGIN_BYTES = 4 << 20  # of the file, in which the rounds before a part are looked for
 
 
@@ -143,7 +143,7 @@ class RunReader:
         return (line for line in merge_by_time(*logs) if line.ts >= (since or 0))
 
     def _read_part(self, since: float, rounds: int | None = None) -> LogPart | None:
-        """Read the vote logs from `since` (Unix seconds) on, to their end or for about so many `rounds`.
+        """Read the vote logs from `since` (Unix seconds) on, to their end or for so many `rounds`.
 
         Return None if only the whole logs can tell what happened in that time.
         """
@@ -153,9 +153,14 @@ class RunReader:
             return None
         with suppress_and_log(VotesyncError):  # reported when the whole logs are read
             first_lines = [line.decode(errors="replace") for line in evidence.logs.list_first_lines()]
-            limit = rounds and rounds * (LINES_PER_ROUND + 2 * len(first_lines))  # each node may log a vote and a turn
-            lines = [line.line for line in islice(evidence.logs.lines_by_time(since or None), limit)]
-            return check_part(first_lines, lines, has_start=not since, has_end=len(lines) != limit)
+            lines = []
+            ballots = 0
+            for line in evidence.logs.lines_by_time(since or None):
+                lines.append(line.line)
+                ballots += '"event":"ballot"' in line.line
+                if ballots == rounds or len(lines) == _MAX_PART_LINES:
+                    return check_part(first_lines, lines, has_start=not since, has_end=False) if rounds else None
+            return check_part(first_lines, lines, has_start=not since, has_end=True)
         return None
 
     def read_part_at(self, offset: int, *, to_end: bool = False) -> LogPart | None:
@@ -182,7 +187,7 @@ class RunReader:
 
     def read_last_rounds(self, count: int) -> LogPart | None:
         """Return a part of the vote logs that covers their last `count` rounds and all that follows, or None."""
-        if not self.evidence.node_kind.is_built_in:  # they may log no rounds at all
+        if count > WINDOW_ROUNDS or not self.evidence.node_kind.is_built_in:  # the user's may log no rounds at all
             return None
         since = self.evidence.logs.start_of_last_rounds(2 * count + MARGIN_ROUNDS)
         part = self._read_part(since) if since else None

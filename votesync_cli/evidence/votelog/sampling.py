@@ -18,7 +18,7 @@ from votesync_cli.evidence.votelog.text import one_two_five_series
 MAX_RATE = 200.0  # rounds per second above which they are sampled
 TARGET_RATE = 40.0  # rounds per second that are shown then
 MEASUREMENT_SECONDS = 1.0  # seconds between measurements of the rate
-LINES_PER_ROUND = 4  # lines per round in a leader's log, usually; if that is too few, more are requested
+LINES_PER_ROUND = 6  # a little more than a leader usually logs; if that is too few, more are requested
 
 _ROUND_EVENT = re.compile(r'"event": ?"(?:ballot|vote|decided|grant|turn|written)"')
 _ROUND = re.compile(r'"round": ?(\d{1,18})\b')

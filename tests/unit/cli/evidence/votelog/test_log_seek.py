@@ -51,7 +51,7 @@ def test_more_of_a_log_is_read_if_the_end_has_too_few_rounds():
     for _ in range(3000):
         maker.log_event(2, "peer_up", peer=4)
     assert find_start_of_last_rounds(READ, lambda count: ends(maker, asked, count)) is not None
-    assert asked == [400, 1600, 6400]
+    assert asked == [600, 2400, 9600]
 
 
 def test_a_short_log_is_read_completely():
