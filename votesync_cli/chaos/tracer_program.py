@@ -79,7 +79,7 @@ _POKEUSER, _CONT, _GETREGS, _DETACH, _SYSCALL = 6, 7, 12, 17, 24
 _GETSIGINFO, _SEIZE, _INTERRUPT, _LISTEN, _GET_SYSCALL_INFO = 0x4202, 0x4206, 0x4207, 0x4208, 0x420E
 _RAX, _ORIG_RAX = 10, 15  # in the `struct user_regs_struct` of x86-64: the result of a call, and its number
 _ERESTARTNOHAND = 514
-_FAULTS = ("SIGSEGV", "SIGBUS", "SIGILL", "SIGFPE", "SIGTRAP")
+_FAULTS = (4, 5, 7, 8, 11)  # SIGILL, SIGTRAP, SIGBUS, SIGFPE and SIGSEGV; Windows lacks some of these names
 _OPTIONS = 0x1F  # PTRACE_O_TRACESYSGOOD, and those that follow fork, vfork, clone and exec
 _ENTRY, _EXIT = 1, 2
 _EVENT_STOP = 128
@@ -125,7 +125,7 @@ def restart_interrupted_call(thread: int) -> None:
 
 def is_fatal_fault(thread: int, cause: int) -> bool:
     """Return whether a thread's own instruction has caused the signal of its stop, and it has no handler. Raises: OSError."""
-    if cause not in (signal.Signals[name] for name in _FAULTS):
+    if cause not in _FAULTS:
         return False
     info = (ctypes.c_int32 * 32)()
     call_ptrace(_GETSIGINFO, thread, 0, ctypes.addressof(info))
