@@ -19,7 +19,7 @@ import time
 from collections import Counter, deque
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from datetime import datetime
-from functools import partial
+from io import BufferedReader
 from itertools import chain, islice
 from operator import attrgetter
 from pathlib import Path
@@ -45,6 +45,8 @@ _CHECK_INTERVAL = 0.5  # seconds between two checks which containers run
 RESTART_GRACE = 3.0  # seconds to wait for a container that ended to be started again, as `restart` does
 _REOPEN_DELAY = 0.2  # seconds before a stream that ended too early is reopened
 _CHUNK_BYTES = 256 * 1024
+_SMALL_BLOCK_BYTES = 4096
+_READ_PAUSE = 0.001  # seconds, in which the engine does not fill the buffer of a socket
 _FRAME_HEADER = struct.Struct(">II")  # a byte for stdout or stderr and three zeros; the size
 _BY_TIME = attrgetter("ts")
 _FIRST_TAIL = 1000  # lines from the end at which the search for a time begins
@@ -245,7 +247,15 @@ def _read_body(response: Response) -> Iterator[bytes]:
         return response.iter_content(_CHUNK_BYTES)
     # Each line is a chunk of its own, and urllib3 takes longer for a chunk than the checker takes for the line.
     body: Any = response.raw
-    return join_http_chunks(iter(partial(body._fp.fp.read1, _CHUNK_BYTES), b""))
+    return join_http_chunks(_read_blocks(body._fp.fp))
+
+
+def _read_blocks(stream: BufferedReader) -> Iterator[bytes]:
+    """Yield what arrives. The engine sends each line at once, so a reader that never pauses is woken for nearly every line."""
+    while block := stream.read1(_CHUNK_BYTES):
+        yield block
+        if len(block) < _SMALL_BLOCK_BYTES:
+            time.sleep(_READ_PAUSE)
 
 
 def join_http_chunks(blocks: Iterable[bytes]) -> Iterator[bytes]:
