@@ -32,10 +32,10 @@ _ITEMS: Place = ("items", 0)
 
 
 class Loss(NamedTuple):
-    """An update that has overwritten an unread write. `count` is how many did so. It is a doubt unless it `is_proven`."""
+    """An update that has overwritten an unread write. `total` is how many did so. It is a doubt unless it `is_proven`."""
 
     update: Update
-    count: int
+    total: int
     is_proven: bool
 
 

@@ -100,7 +100,7 @@ def describe_doubt(loss: Loss, names: Mapping[str, str]) -> str:
     before, after = (_quote_file(each, offset) for each in (update.replaced or update.write, update.write))
     text = f"an update may be lost: {writer} overwrote a write of {other} that it had not read"
     change = f'replaced "{before}" with "{after}"' if before != after else f'wrote "{after}" again'
-    return f"{text}, and {change}. The test saw {plural(loss.count, 'such overwrite')}. {_DECIDING_STEP}"
+    return f"{text}, and {change}. The test saw {plural(loss.total, 'such overwrite')}. {_DECIDING_STEP}"
 
 
 def _find_difference(update: Update) -> int:
