@@ -35,23 +35,24 @@ def call_in_second_process(function: Callable[..., _Result], *arguments: object)
     """
 
     def wait_for_result() -> _Result:
-        output, errors = process.communicate()
+        _, errors = process.communicate()
         if process.returncode:
             reason = errors.decode(errors="replace").strip().rpartition("\n")[2] or f"exit code {process.returncode}"
             raise EnvironmentFault(f"A second process of votesync has failed: {reason}.", "Repeat the command.")
-        return cast(_Result, _decode(json.loads(output), get_type_hints(function)["return"]))
+        answer.seek(0)
+        return cast(_Result, _decode(json.load(answer), get_type_hints(function)["return"]))
 
     command = [sys.executable, "-P", "-m", __name__, function.__module__, function.__name__]
     environment = {**os.environ, "PYTHONPATH": platform.python_path(os.environ.get("PYTHONPATH", ""))}
-    with tempfile.TemporaryFile() as request:
+    # With a pipe for the answer, the process would keep its memory until the caller asks for the result.
+    with tempfile.TemporaryFile() as request, tempfile.TemporaryFile() as answer:
         request.write(_encode(arguments).encode())
         request.seek(0)
-        process = start_program(command, stdin=request, stdout=PIPE, stderr=PIPE, env=environment)
-    with process:
-        try:
-            yield wait_for_result
-        finally:
-            process.kill()
+        with start_program(command, stdin=request, stdout=answer, stderr=PIPE, env=environment) as process:
+            try:
+                yield wait_for_result
+            finally:
+                process.kill()
 
 
 def _encode(value: object) -> str:

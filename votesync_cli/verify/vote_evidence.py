@@ -96,11 +96,11 @@ class VoteIndex:
         self.initial_size = 0  # the initial number of members; 0 if no log has it
         self.member_lists: dict[int, Voters] = {}  # by the first round that they vote on
         self._changes: list[int] = []  # the keys of `member_lists`, sorted
-        self.ballots: dict[int, list[LoggedBallot]] = {}  # by round
+        self.ballots: dict[int, tuple[LoggedBallot, ...]] = {}  # by round
         self.ballots_by_offset: dict[int, list[LoggedBallot]] = {}
         self.votes: dict[tuple[int, str], int] = {}  # by (round, digest): the nodes, as a bit set
         self.implied_votes: dict[int, list[ImpliedVote]] = {}  # by round
-        self.decided: dict[int, set[str]] = {}  # by round: the digests
+        self.decided: dict[int, tuple[str, ...]] = {}  # by round: the different digests
         self.grants: dict[GrantKey, LoggedGrant] = {}
         self.leaders: dict[int, int] = {}  # by term
         self.repairs: set[tuple[int, int]] = set()  # byte ranges that a node rewrote without a grant
@@ -156,9 +156,9 @@ class VoteIndex:
         digest = _read(event, "digest", str)
         ballot = LoggedBallot(index, digest, *_read_numbers(event, "term", "node", "offset", "size", "count"))
         self._add_leader(ballot.term, event)
-        known = self.ballots.setdefault(ballot.round, [])
+        known = self.ballots.get(index, ())
         if ballot not in known:
-            known.append(ballot)
+            self.ballots[index] = (*known, ballot)
             self.ballots_by_offset.setdefault(ballot.offset, []).append(ballot)
             self._add_votes(ballot.round, ballot.digest, 1 << ballot.leader)
 
@@ -181,7 +181,9 @@ class VoteIndex:
         digest = _read(event, "digest", str)
         if nodes := _read(event, "votes", _parse_nodes):
             self._add_votes(index, digest, nodes)
-        self.decided.setdefault(index, set()).add(digest)
+        known = self.decided.get(index, ())
+        if digest not in known:
+            self.decided[index] = (*known, digest)
 
     def _on_grant(self, event: Event) -> None:
         term, index, attempt = _read_numbers(event, "term", "round", "attempt")
