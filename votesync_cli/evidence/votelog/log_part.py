@@ -25,7 +25,7 @@ MARGIN_ROUNDS = MAX_LOST_ROUNDS + 64  # to read on either side of the wanted rou
 
 @dataclass(frozen=True, slots=True)
 class LogPart:
-    """The first line of each log and the lines of a period, which cover `rounds`, and the times from `start` to `end`.
+    """The `start` of each log and the lines of a period, which cover `rounds`, and the times from `start` to `end`.
 
     `proposed_count` is the number of those rounds that have a ballot.
     """
@@ -47,7 +47,7 @@ def check_part(first_lines: Sequence[str], lines: Sequence[str], *, has_start: b
     `first_lines` has the first event of each node's log. `has_start` and `has_end` tell whether nothing precedes or follows.
     """
     first_events = read_events(first_lines)
-    earlier_lines = [line for line in first_lines if line not in lines]
+    starts = [line for line in first_lines if '"event":"start"' in line and line not in lines]  # a rotated log has none
     events = read_events(lines)
     steps = [event for event in events if isinstance(event, Ballot) or (isinstance(event, Vote) and event.ok)]
     firsts = {step.node: step for step in reversed(steps)}.values()
@@ -68,7 +68,7 @@ def check_part(first_lines: Sequence[str], lines: Sequence[str], *, has_start: b
         sys.maxsize if has_end else min(step.round for step in lasts) - MAX_LOST_ROUNDS,
     )
     return LogPart(
-        lines=[*earlier_lines, *lines],
+        lines=[*starts, *lines],
         rounds=rounds,
         start=-math.inf if has_start else max(step.t for step in firsts),
         end=math.inf if has_end else min(step.t for step in lasts),

@@ -59,7 +59,8 @@ def set_a_clock_back_at_the_end(maker):
 
 
 def rotate_a_log(maker):
-    del maker.logs[0][:100]
+    maker.logs[1].clear()
+    maker.fault(1, "delay", 1000)  # so the log begins with a fault that has ended
     run_rounds(maker, 400)
 
 
