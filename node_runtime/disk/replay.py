@@ -37,9 +37,14 @@ OnCheckpoint = Callable[[Checkpoint, Iterable[bytes], Round | None], None]
 class _IdentifiedRound(Protocol):
     """What a replay needs of a round."""
 
-    index: int
-    term: int
-    digest: bytes
+    @property
+    def index(self) -> int: ...
+
+    @property
+    def term(self) -> int: ...
+
+    @property
+    def digest(self) -> bytes: ...
 
 
 _Decoded = TypeVar("_Decoded", bound=_IdentifiedRound)

@@ -21,7 +21,7 @@ WINDOW_ROUNDS = 2000  # rounds that are decoded at a time when all of them are n
 CONTEXT = 8  # rounds on either side that are decoded too, since the events of neighboring rounds depend on each other
 
 _ROUND_LINE = re.compile(
-    rb'\{"ts":[\d.]+,"mono":\d+,"node":(?P<node>\d+),"event":"(?:'
+    rb'\{"ts":[\d.]+,"mono":\d+,"node":\d+,"event":"(?:'
     rb'(?:ballot|decided|grant|turn|written)","term":\d+|vote","term":\d+,"first":(?P<first>\d{1,18})(?=.*"ok":true)'
     rb'),"round":(?P<round>\d{1,18}),'
 )
@@ -119,28 +119,38 @@ class VoteLogIndex:
         return replace(recording, traces=traces, rounds=views, sent={}, paused=self.paused, stops=self.stops)
 
     def _select_lines(self, rounds: range) -> Iterator[bytes]:
+        """Yield the lines for these rounds. Of consecutive other chunks, it is enough to have one outline for all."""
+        others: list[bytes] = []
         for entry in self._entries:
-            if isinstance(entry, bytes):
-                yield entry
-            elif rounds and entry.rounds.start < rounds.stop and rounds.start < entry.rounds.stop:
-                yield from _decompress(entry)
-            else:
+            if isinstance(entry, _Chunk) and not rounds:
                 yield from entry.outline
+            elif isinstance(entry, _Chunk) and (entry.rounds.stop <= rounds.start or rounds.stop <= entry.rounds.start):
+                others += entry.outline
+            else:
+                yield from _select_outline(others)
+                others = []
+                yield from [entry] if isinstance(entry, bytes) else _decompress(entry)
+        yield from _select_outline(others)
+
+
+def _select_outline(lines: list[bytes]) -> list[bytes]:
+    """Return the first and the last line of each node. All of `lines` match `_ROUND_LINE`."""
+    nodes = [line.split(b",", 3)[2] for line in lines]
+    first_lines = {nodes.index(node) for node in set(nodes)}
+    last_lines = {node: number for number, node in enumerate(nodes)}
+    return [lines[number] for number in sorted({*first_lines, *last_lines.values()})]
 
 
 def _build_chunk(matches: list[re.Match[bytes]]) -> _Chunk:
     lines = [match.string.rstrip(b"\n") for match in matches]
-    nodes = [match["node"] for match in matches]
     first_round = min(int(match["first"] or match["round"]) for match in matches)
     last_round = max(int(match["round"]) for match in matches)
     text = b"\n".join(lines)
     offsets = list(map(int, _OFFSET.findall(text)))
-    first_lines = {nodes.index(node) for node in set(nodes)}
-    last_lines = {node: number for number, node in enumerate(nodes)}
     return _Chunk(
         rounds=range(min(first_round, last_round), last_round + 1),
         offsets=range(min(offsets), max(offsets) + 1) if offsets else range(0),
-        outline=tuple(lines[number] for number in sorted({*first_lines, *last_lines.values()})),
+        outline=tuple(_select_outline(lines)),
         compressed=zlib.compress(text, 1),
     )
 

@@ -66,6 +66,15 @@ def test_windows_have_the_rounds_and_statistics_of_the_whole_run(index, whole):
     assert [number for rounds in index.split_rounds() for number in rounds if number in whole.traces] == sorted(whole.traces)
 
 
+def test_a_few_rounds_cost_the_same_however_many_follow_them():
+    maker = FakeCluster(3)
+    counts = []
+    for _ in range(2):
+        maker.run_overlapping_rounds(1000)
+        counts.append(len(maker.index_votes().read_rounds(range(5, 10)).events))
+    assert counts[0] == counts[1]
+
+
 def test_a_diagram_of_a_few_rounds_is_the_same(index, whole):
     for first in 2, 180, 226, 480, index.rounds[-1] - 3:
         scope = DiagramScope(first, first + 6)
