@@ -2,9 +2,8 @@
 
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.verdicts import RunVerdict, make_failure_row, read_verdict, write_verdict
-from votesync_cli.verify.answers import Finding
+from votesync_cli.verify.answers import Finding, TurnCount
 from votesync_cli.verify.conclusion import NEEDS_MESSAGES, decide
-from votesync_cli.verify.run_facts import TurnCount
 
 
 def store_failure(directory, rule, what, **totals):

@@ -309,16 +309,23 @@ class SlowTest:
             yield from self._release([call for call in self._waiting if self._release_at.get(call, 0.0) <= self._now])
         if self._now >= self._deadline or progress.has_other_finding:
             yield from self._end_delay()
-            # A write that was held until now counts as tested only once it is done.
-            awaits_write = bool(self._held_turns) and self._now < self._deadline + _LAST_WRITE_S
-            may_hang = bool(self.turns) and self._count_quiet_seconds() > STALL_SECONDS and not self.has_file_stopped
-            self.is_over = progress.has_other_finding or not (awaits_write or may_hang)
+            self.is_over = progress.has_other_finding or not self._needs_more_time()
         elif not (self._delay or self._writes or self.finding or progress.is_starting):
-            has_grown = progress.changed_at is not None and progress.changed_at > self._resumed_at
-            is_covered = self.plan.has_covered_enough(self._count_messages()) and not self._is_only_counting()
-            self.is_over = self.has_file_stopped or (has_grown and is_covered)
-            if has_grown and not self.is_over and (delay := self._choose_delay(None)):
-                yield self._begin_delay(delay)
+            yield from self._follow_plan()
+
+    def _needs_more_time(self) -> bool:
+        """Return whether a write that was held until the time limit is not done yet, or a silence may turn out to be a stop."""
+        awaits_write = bool(self._held_turns) and self._now < self._deadline + _LAST_WRITE_S
+        return awaits_write or (bool(self.turns) and self._count_quiet_seconds() > STALL_SECONDS and not self.has_file_stopped)
+
+    def _follow_plan(self) -> Iterator[Action]:
+        """End the test or pause a node, at a moment without a write or a delay."""
+        changed_at = self._progress.changed_at
+        has_grown = changed_at is not None and changed_at > self._resumed_at
+        is_covered = self.plan.has_covered_enough(self._count_messages()) and not self._is_only_counting()
+        self.is_over = self.has_file_stopped or (has_grown and is_covered)
+        if has_grown and not self.is_over and (delay := self._choose_delay(None)):
+            yield self._begin_delay(delay)
 
     def _count_messages(self) -> int:
         """Return how far the nodes have come: the messages of their rounds, or else their turns, whatever lines these write."""

@@ -140,3 +140,12 @@ def build_answer_table(answers: Sequence[Answer], findings: Sequence[Finding] = 
     shown = [each for each in answers if each.question in own_row or not findings]
     rows = tuple((TITLES[each.question], each.answer.value, each.evidence) for each in shown)
     return Table(("question", "answer", "evidence"), rows)
+
+
+class TurnCount(NamedTuple):
+    """How many turns the slow test has seen at the file. The field names are JSON keys."""
+
+    seen: int = 0
+    first_contents: int = 0  # further writes, which were either first turns or have only set the file up
+    is_rewritten: bool = False  # so the file's lines do not count the turns
+    is_complete: bool = False  # the test has seen all calls from the start to the end, and these left no doubt

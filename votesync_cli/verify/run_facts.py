@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Literal, NamedTuple
 
 from votesync_cli.result import plural
-from votesync_cli.verify.answers import Finding
+from votesync_cli.verify.answers import Finding, TurnCount
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.rules_sections import MAY_OVERLAP
 from votesync_cli.verify.verdict import Report, Status, Verdict
@@ -96,15 +96,6 @@ class RunState(NamedTuple):
     written_at: float = 0.0  # the Unix time of the last write by anybody, if there are `idle_nodes`
     restart_errors: Sequence[str] = ()  # a clause for each error of nodes that their `restart` policy has started again
     write_obstacle: str = ""  # a clause, if votesync's own nodes exist and cannot write now
-
-
-class TurnCount(NamedTuple):
-    """How many turns the slow test has seen at the file. The field names are JSON keys."""
-
-    seen: int = 0
-    first_contents: int = 0  # further writes, which were either first turns or have only set the file up
-    is_rewritten: bool = False  # so the file's lines do not count the turns
-    is_complete: bool = False  # the test has seen all calls from the start to the end, and these left no doubt
 
 
 class ChaosFacts(NamedTuple):

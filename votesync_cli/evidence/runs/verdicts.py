@@ -22,9 +22,8 @@ from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.upgrade import upgrade_record
 from votesync_cli.jsonlines import pick_attributes
-from votesync_cli.verify.answers import Finding, Reply
+from votesync_cli.verify.answers import Finding, Reply, TurnCount
 from votesync_cli.verify.conclusion import Conclusion, Result, read_conclusion
-from votesync_cli.verify.run_facts import TurnCount
 
 Row = dict[str, Any]  # a line that `verify` or `chaos` prints with --json
 

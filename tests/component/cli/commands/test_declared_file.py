@@ -28,8 +28,9 @@ from votesync_cli.evidence.runs import recorder
 from votesync_cli.operations.run_outcome import gather_facts
 from votesync_cli.operations.saving import create_service_files
 from votesync_cli.operations.verification import check_run
+from votesync_cli.verify.answers import TurnCount
 from votesync_cli.verify.outcome import decide_outcome
-from votesync_cli.verify.run_facts import ChaosFacts, TurnCount
+from votesync_cli.verify.run_facts import ChaosFacts
 
 WRITER = {"image": "peer", "volumes": ["./data:/data"]}
 NODES = {"a": WRITER, "b": WRITER}

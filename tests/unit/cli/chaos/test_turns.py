@@ -8,7 +8,7 @@ import pytest
 from votesync_cli.chaos.accesses import Arrived, Done
 from votesync_cli.chaos.slow_machine import BeginDelay, Progress, Release, SlowTest
 from votesync_cli.chaos.slow_plan import SlowPlan, draw_delays
-from votesync_cli.verify.run_facts import TurnCount
+from votesync_cli.verify.answers import TurnCount
 
 REWRITE = "{0} read; {0} empty; {0} write"
 

@@ -14,10 +14,10 @@ from votesync_cli.evidence.runs.results import RunSummary, run_details, run_list
 from votesync_cli.evidence.runs.store import Run
 from votesync_cli.evidence.runs.verdicts import RunVerdict
 from votesync_cli.operations.run_outcome import advise_on_count, apply_facts
-from votesync_cli.verify.answers import Code, Finding, Question
+from votesync_cli.verify.answers import Code, Finding, Question, TurnCount
 from votesync_cli.verify.conclusion import decide, read_conclusion
 from votesync_cli.verify.outcome import decide_outcome, select_observations
-from votesync_cli.verify.run_facts import ChaosFacts, IdleNode, RunFacts, TurnCount, summarize_file
+from votesync_cli.verify.run_facts import ChaosFacts, IdleNode, RunFacts, summarize_file
 from votesync_cli.views.report.tables import build_headline
 from votesync_cli.views.timeline.page import describe_verdict
 

@@ -26,9 +26,9 @@ from tests.support.run_reports import (
 from votesync_cli.notes import Note, ServiceTable
 from votesync_cli.operations.run_outcome import add_next_step, apply_facts
 from votesync_cli.result import FileContent, Table
-from votesync_cli.verify.answers import Code, Finding, Question
+from votesync_cli.verify.answers import Code, Finding, Question, TurnCount
 from votesync_cli.verify.next_step import format_next_step
-from votesync_cli.verify.run_facts import ChaosFacts, IdleNode, RunFacts, RunState, TurnCount, summarize_file
+from votesync_cli.verify.run_facts import ChaosFacts, IdleNode, RunFacts, RunState, summarize_file
 from votesync_cli.verify.verdict import (
     Counterexample,
     Coverage,

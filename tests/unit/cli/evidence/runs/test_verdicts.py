@@ -9,9 +9,8 @@ import pytest
 
 from votesync_cli.evidence.reading.checking import add_earlier_failures
 from votesync_cli.evidence.runs.verdicts import RunVerdict, hash_checked_bytes, make_failure_row, read_verdict, write_verdict
-from votesync_cli.verify.answers import Code, Finding, Question
+from votesync_cli.verify.answers import Code, Finding, Question, TurnCount
 from votesync_cli.verify.conclusion import NEEDS_MESSAGES, decide
-from votesync_cli.verify.run_facts import TurnCount
 from votesync_cli.verify.verdict import Diagnosis, Report, Status, Verdict
 
 NOON = datetime(2026, 11, 24, 12, tzinfo=UTC)
