@@ -12,11 +12,11 @@ from __future__ import annotations
 
 import math
 import sys
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from votesync_cli.evidence.votelog.clocks import measure_zero
-from votesync_cli.evidence.votelog.events import Ballot, Start, Vote
+from votesync_cli.evidence.votelog.events import Ballot, Event, Start, Vote
 from votesync_cli.evidence.votelog.recording import clock_offset, find_clock_base, read_events
 from votesync_cli.evidence.votelog.rounds import MAX_LOST_ROUNDS
 
@@ -49,15 +49,11 @@ def check_part(first_lines: Sequence[str], lines: Sequence[str], *, has_start: b
     first_events = read_events(first_lines)
     starts = [line for line in first_lines if '"event":"start"' in line and line not in lines]  # a rotated log has none
     events = read_events(lines)
-    steps = [event for event in events if isinstance(event, Ballot) or (isinstance(event, Vote) and event.ok)]
+    steps = _list_steps(events)
     firsts = {step.node: step for step in reversed(steps)}.values()
     lasts = {step.node: step for step in steps}.values()
-    if not steps or sorted(step.node for step in firsts) != sorted(event.node for event in first_events):
+    if not steps or not _has_same_nodes(first_events, events, firsts):
         return None
-    if any(isinstance(event, Start) and (event.joins or event.nodes != len(firsts)) for event in first_events):
-        return None  # the members have changed
-    if any(isinstance(event, Start) and event not in first_events for event in events):
-        return None  # which recorded command belongs to which restart depends on the others
     base = find_clock_base(first_events)
     if any(clock_offset(measure_zero(step.ts, step.mono), base) for step in (*firsts, *lasts)):
         return None  # only the starts in between relate the clocks of several boots or machines
@@ -74,3 +70,18 @@ def check_part(first_lines: Sequence[str], lines: Sequence[str], *, has_start: b
         end=math.inf if has_end else min(step.t for step in lasts),
         proposed_count=len({step.round for step in steps if isinstance(step, Ballot) and step.round in rounds}),
     )
+
+
+def _list_steps(events: Sequence[Event]) -> list[Ballot | Vote]:
+    """Return the events with which a node has added rounds to its journal."""
+    return [event for event in events if isinstance(event, Ballot) or (isinstance(event, Vote) and event.ok)]
+
+
+def _has_same_nodes(first_events: Sequence[Event], events: Sequence[Event], steps: Collection[Event]) -> bool:
+    """Return whether the nodes with which the logs began are those of the `steps`, and the `events` have no restart."""
+    if sorted(step.node for step in steps) != sorted(event.node for event in first_events):
+        return False
+    if any(isinstance(event, Start) and (event.joins or event.nodes != len(steps)) for event in first_events):
+        return False
+    # Which recorded command belongs to a restart depends on the other restarts.
+    return not any(isinstance(event, Start) and event not in first_events for event in events)

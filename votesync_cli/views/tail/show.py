@@ -93,14 +93,16 @@ def show_votes(
     if printing:
         return _show_recorded_lines(source, printing, display)
     pipeline = _build_pipeline(display, node_ids, partial(read_from_files, [source.file]))
-    since = display.selection.since
+    return print_logs_to_end(_read_recorded_votes(reader, display), pipeline)
+
+
+def _read_recorded_votes(reader: RunReader, display: DisplayOptions) -> Iterator[LogLine]:
+    selection = display.selection
+    shows_last_rounds = not selection.since and not selection.nodes and selection.wants_rounds
     # The events after the round before the last ones are shown too.
-    shows_last_rounds = not since and not selected and display.selection.wants_rounds
     if display.keep is not None and shows_last_rounds and (part := reader.read_last_rounds(display.keep + 1)):
-        return print_logs_to_end((LogLine("", line) for line in part.lines), pipeline)
-    return print_logs_to_end(
-        merge_by_time(reader.read_removed_lines(since), reader.evidence.logs.lines_by_time(since)), pipeline
-    )
+        return (LogLine("", line) for line in part.lines)
+    return merge_by_time(reader.read_removed_lines(selection.since), reader.evidence.logs.lines_by_time(selection.since))
 
 
 def _note_other_runs(reader: RunReader | None, display: DisplayOptions) -> None:

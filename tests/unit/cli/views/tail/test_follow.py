@@ -1,10 +1,10 @@
 """What `tail` prints of the past, and how its table grows."""
 
 import io
-from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
+from msgspec import structs
 
 from node_runtime.protocol.sentences import ROUND_EXPLANATION
 from tests.support.run_builders import EPOCH, FakeCluster
@@ -79,7 +79,7 @@ def printed(nodes: int, *batches: list[StreamItem], asked: frozenset[str] = froz
 
 
 def test_a_table_starts_with_its_legend_and_header():
-    text = printed(3, [replace(make_round_view(7), start=70)], [replace(make_round_view(8), start=80)])
+    text = printed(3, [structs.replace(make_round_view(7), start=70)], [structs.replace(make_round_view(8), start=80)])
     votes, permission, legend, _, _, *rows = text.splitlines()
     assert (votes, permission) == ROUND_EXPLANATION
     assert legend.startswith("✓ yes")

@@ -6,6 +6,7 @@ from datetime import UTC
 from typing import Any
 
 import pytest
+from msgspec import structs
 from rich.console import Console
 
 from node_runtime.protocol.votelog import encode
@@ -113,7 +114,7 @@ def test_missing_votes_are_counted_per_leader():
 
 def test_a_replaced_round_does_not_count():
     meter = RoundMeter()
-    meter.add_items([replace(make_round_view(1, EPOCH), state="replaced")])
+    meter.add_items([structs.replace(make_round_view(1, EPOCH), state="replaced")])
     assert rates(meter, EPOCH) == (0, 0)
 
 
@@ -192,7 +193,7 @@ def test_who_shows_that_no_node_is_writing():
 
 def test_who_shows_the_last_writer_if_no_node_is_writing():
     meter = RoundMeter()
-    meter.add_items([replace(make_round_view(7, EPOCH), turns=(TurnView(2, 1, 0, 10), TurnView(0, 1, 10, 20)))])
+    meter.add_items([structs.replace(make_round_view(7, EPOCH), turns=(TurnView(2, 1, 0, 10), TurnView(0, 1, 10, 20)))])
     answer = who((status(0, queue=0), leads(holder=None, waiting=[], queue=0)), meter)
     assert "Round 7 was the last, written by node 2 then node 0." in text_of(answer.page)
     (row,) = answer.to_json()
