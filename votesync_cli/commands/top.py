@@ -73,8 +73,8 @@ def who(global_options: GlobalOptions, timeout: AnswerTimeoutOption = 2.0) -> Co
     A turn takes about a millisecond, so this often shows the node that wrote last. If the cluster hangs, it lists the
     unanswered messages and the nodes that have ended.
 
-    A node of your own can print ENTER before it writes and LEAVE afterwards: see `votesync verify --help`. `who` then shows
-    which node has printed ENTER and not yet LEAVE.
+    A node of your own can print ENTER before it writes and LEAVE afterwards (docs/reference/node-contract.md). `who` then
+    shows which node has printed ENTER and not yet LEAVE.
 
     Examples:
       votesync who
