@@ -85,7 +85,8 @@ def who(global_options: GlobalOptions, timeout: AnswerTimeoutOption = 2.0) -> Co
             if not any(node.report.reports_turns for node in nodes):  # only nodes that are built on votesync's have turns
                 outputs = {node.node: last_lines(engine, project, node.service, _SEARCHED_LINES) for node in nodes}
                 return _add_stall(build_custom_who_result(project.name, nodes, outputs, time.time()), engine, project)
-        result = build_who_result(take_cluster_snapshot(engine, project, history_seconds=0.0, timeout=timeout))
+        history_seconds = 0.0 if project.node_kind.is_built_in else 3.0  # the last rounds of our own nodes are always read
+        result = build_who_result(take_cluster_snapshot(engine, project, history_seconds, timeout))
         # With a leader, messages are answered, and the histories of a fast cluster take seconds to read.
         return _add_stall(result, engine, project) if result.exit_code else result
 
