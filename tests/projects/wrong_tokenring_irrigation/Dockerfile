@@ -1,0 +1,5 @@
+ARG BASE_IMAGE
+FROM ${BASE_IMAGE}
+WORKDIR /farm
+COPY valve.pl .
+CMD ["perl", "valve.pl"]
