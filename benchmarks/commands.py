@@ -170,7 +170,7 @@ def _grow_log(program: Program, size: int, mark: int) -> None:
         if count == before:
             raise BenchmarkError("the file does not grow")
         rate = (count - before) / (seconds + 0.5)  # `bench` warms up for half a second
-        seconds = min(max((mark - count) / rate - 0.5, 0.1), LONGEST_LOAD_S)
+        seconds = min(max((mark - count) / rate - 0.5, 0.5), LONGEST_LOAD_S)  # `bench` takes no less
 
 
 def _read_file(program: Program) -> bytes:
