@@ -291,13 +291,16 @@ class SlowTest:
         for write in waiting:
             yield from self._handle_write(write, begins_turn=True)
 
-    def _handle_progress(self, progress: Progress) -> Iterator[Action]:
+    def _note_progress(self, progress: Progress) -> None:
         if progress.messages > self._progress.messages:
             self._unseen_turns += not (self._has_seen_change or self._writes)
             self._has_seen_change = False
         self._progress = progress
         if progress.is_starting and not self.turns:  # a download or a job may come before the nodes
             self._deadline = self._now + self._seconds
+
+    def _handle_progress(self, progress: Progress) -> Iterator[Action]:
+        self._note_progress(progress)
         if meeting := self._meeting:
             if self._now >= meeting.release_first_at:
                 yield from self._release([meeting.writers.first.call])
