@@ -206,7 +206,8 @@ def _advise_on_slow_test(facts: RunFacts, project: ComposeProject) -> str:
         text = "Test whether one node writes at a time"
     if project.declared_file:  # --fresh would empty a file that the nodes may need
         return format_next_step(f"{text}:", format_command_line("down"), format_command_line("chaos --kinds slow"))
-    return format_next_step(f"{text}:", format_fresh_chaos("--kinds slow"))
+    count = f" --messages {facts.expected_messages}" if facts.expected_messages else ""
+    return format_next_step(f"{text}:", format_fresh_chaos(f"--kinds slow{count}"))
 
 
 def _was_calm(run_evidence: RunEvidence) -> bool:
