@@ -1,3 +1,5 @@
+"""A dome appends its observations to the shared file, each within the lock."""
+
 import csv
 import random
 import sys
