@@ -84,12 +84,21 @@ def _does_each_write_continue(updates: Sequence[Update]) -> bool:
         updates = updates[:-1]
     if not any(each.unread for each in updates) or any(each.write.file_size > len(each.write.file_text) for each in updates):
         return False
+    if not all(_keeps_signs(each.write, each.unread) for each in updates if each.unread):
+        return False
     written: defaultdict[tuple[Place, str], set[float | bytes]] = defaultdict(set)
     for update in updates:
         for place, value in _read_values(update.write).items():
             written[place, update.write.node].add(value)
     changing = {place for (place, _), values in written.items() if len(values) > 1} - {_SIZE}
     return bool(changing) and all(_does_number_continue(updates, place) for place in changing)
+
+
+def _keeps_signs(write: Done, earlier: Done) -> bool:
+    """Return whether a write has kept, in their order, all characters of an earlier content that are in no word or number."""
+    new, old = (b"".join(_WORD.sub(b"", _NUMBER.sub(b"", call.file_text)).split()) for call in (write, earlier))
+    rest = iter(new)
+    return all(sign in rest for sign in old)
 
 
 def _does_number_continue(updates: Sequence[Update], place: Place) -> bool:

@@ -146,6 +146,17 @@ def test_fixed_amounts_prove_that_an_early_read_loses_updates(show):
     assert run_bank("early", "abc" * 6, show, "empty and write", 1, amounts=amounts, has_health_check=True)[0].result == "FAIL"
 
 
+@pytest.mark.parametrize(("free", "taken"), [(".", "#"), ("_", "*"), ("o", "x"), ("0", "1")])
+def test_a_number_that_continues_does_not_vouch_for_the_rest_of_the_file(free, taken):
+    disk = Disk(f"ticket 0\n{free * 12}")
+    seen = {node: disk.call(node, "read") for node in "abc"}
+    for ticket, node in enumerate("abc" * 4):
+        seats = seen[node].split()[-1]
+        disk.rewrite(node, f"ticket {ticket + 1}\n{seats[:ticket]}{taken}{seats[ticket + 1 :]}")
+        seen[node] = disk.call(node, "read")
+    assert disk.result != "PASS"
+
+
 @settings(max_examples=500)
 @given(st.lists(st.tuples(st.sampled_from("abc"), st.sampled_from(["read", "check", "append", 0, 1, 2])), max_size=25))
 def test_an_overwrite_is_unread_exactly_if_the_node_has_not_read_that_byte(steps):
