@@ -77,7 +77,7 @@ class TurnCounter:
         last = self._last
         if last is None or last.node != write.node:
             return False
-        if last.operation == "empty" and write.operation != "append":  # a node that appends may have emptied it at its start
+        if last.operation == "empty":
             return True
         if self._has_read or write.operation in ("empty", "replace"):
             return False

@@ -64,6 +64,7 @@ def list_long_holds(played):
         pytest.param(["a read; a replace", "a replace", "a empty; a replace"], {"a": 3}, id="by a rename"),
         pytest.param(["a append", "b empty; b write; b write; b write"], {"a": 1, "b": 1}, id="a long value has three writes"),
         pytest.param(["a append", "b empty; 1; b read; b write"], {"a": 1, "b": 1}, id="work after the emptying"),
+        pytest.param(["a read; a empty; 0.05; a append"] * 3, {"a": 3}, id="a rewrite in append mode"),
         pytest.param(["a empty", "b empty", "a append", "b append"], {"a": 1, "b": 1}, id="all empty the file at their start"),
     ],
 )
