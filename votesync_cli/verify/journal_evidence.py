@@ -266,10 +266,13 @@ def read_journals(file: int, data_dirs: Sequence[Path]) -> list[NodeJournal]:
     return journals
 
 
-def read_journals_of(path: Path, data_dirs: Sequence[Path]) -> list[NodeJournal]:
-    """Like `read_journals`, for a process that has not opened the file. Raises: OSError."""
+def read_journals_of(path: Path, inode: int, data_dirs: Sequence[Path]) -> list[NodeJournal]:
+    """Like `read_journals`, for a process that has not opened the file. Raises: OSError.
+
+    Return none if the path leads to another file in this process, as `/dev/stdin` does.
+    """
     with path.open("rb", buffering=0) as file:
-        return read_journals(file.fileno(), data_dirs)
+        return read_journals(file.fileno(), data_dirs) if os.fstat(file.fileno()).st_ino == inode else []
 
 
 def _voters_of(round_: Round) -> frozenset[int]:

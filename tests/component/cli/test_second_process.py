@@ -37,14 +37,23 @@ def test_journals_arrive_unchanged(tmp_path, name):
     directory.mkdir()
     data_dirs = [*write_journals(directory, ROUNDS), directory / "missing"]
     file = write_output(directory, file_of(ROWS).replace(b"Mensagem", b"mensagem"))
-    with call_in_second_process(read_journals_of, file, data_dirs) as wait_for_journals:
+    arguments = file, file.stat().st_ino, data_dirs
+    with call_in_second_process(read_journals_of, *arguments) as wait_for_journals:
         received = wait_for_journals()
-    expected = [asdict(journal) | {"ends": list(journal.ends)} for journal in read_journals_of(file, data_dirs)]
+    expected = [asdict(journal) | {"ends": list(journal.ends)} for journal in read_journals_of(*arguments)]
+    assert len(received) == 4
     assert list(map(asdict, received)) == expected
 
 
+@pytest.mark.skipif(not os.path.exists("/dev/stdin"), reason="needs /dev/stdin")
+def test_no_journal_is_compared_with_what_a_path_means_in_the_second_process(tmp_path):
+    inode = write_output(tmp_path, file_of(ROWS)).stat().st_ino
+    with call_in_second_process(read_journals_of, "/dev/stdin", inode, write_journals(tmp_path, ROUNDS)) as wait_for_journals:
+        assert wait_for_journals() == []
+
+
 def test_a_call_that_fails_is_an_error_with_its_reason(tmp_path):
-    call = call_in_second_process(read_journals_of, tmp_path / "missing", [])
+    call = call_in_second_process(read_journals_of, tmp_path / "missing", 0, [])
     with call as wait_for_journals, pytest.raises(EnvironmentFault, match="FileNotFoundError"):
         wait_for_journals()
 
@@ -53,7 +62,7 @@ def test_a_call_that_fails_is_an_error_with_its_reason(tmp_path):
 def test_the_process_ends_with_the_block_although_its_call_has_not_returned(tmp_path):
     os.mkfifo(tmp_path / "never written")
     others = set(psutil.Process().children())
-    with call_in_second_process(read_journals_of, tmp_path / "never written", []):
+    with call_in_second_process(read_journals_of, tmp_path / "never written", 0, []):
         (process,) = set(psutil.Process().children()) - others
     assert not process.is_running()
 

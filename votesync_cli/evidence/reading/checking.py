@@ -52,7 +52,7 @@ MIN_BYTES_AHEAD = 4 * 1024 * 1024  # the journals of a smaller file are read in 
 def read_journals_ahead(run_evidence: RunEvidence) -> contextlib.AbstractContextManager[JournalsAhead]:
     """Have a second process compare the journals with a large file, while this one reads the other evidence."""
     if run_evidence.size >= MIN_BYTES_AHEAD and run_evidence.file.is_file() and (journals := _find_journals(run_evidence)):
-        return call_in_second_process(read_journals_of, run_evidence.file, journals)
+        return call_in_second_process(read_journals_of, run_evidence.file, run_evidence.file.stat().st_ino, journals)
     return contextlib.nullcontext(tuple)
 
 
