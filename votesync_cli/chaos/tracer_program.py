@@ -250,6 +250,7 @@ class Tracer:
         self._strangers: dict[int, float] = {}  # when each other process was first seen
         self._calls: dict[int, dict[str, Any]] = {}  # by thread
         self._stopped_until: dict[int, float] = {}  # by thread
+        self._signalled: set[int] = set()  # the threads that have got a signal since their last call returned
         self._numbers = itertools.count(1)
         self._readers: set[int] = set()  # the trees that have read since the last change, so that another read says nothing new
         self._openers: set[int] = set()  # those whose `open` was stopped in place of their next read
@@ -391,8 +392,10 @@ class Tracer:
         seconds = 0.0
         if header & 0xFF == _EXIT:
             self._finish_call(thread, number)
-            if number == -errno.EINTR:
+            # A call begins again with its whole timeout, so a signal that comes regularly would never let that end.
+            if number == -errno.EINTR and thread not in self._signalled:
                 restart_interrupted_call(thread)
+            self._signalled.discard(thread)
             seconds = self._delays_after_send.pop(thread, 0.0)
         elif header & 0xFF == _ENTRY and (name := _CALL_NAMES.get((header >> 32 & 0xFFFFFFFF, number))):
             seconds = self._begin_call(thread, name, arguments, now)
@@ -409,6 +412,8 @@ class Tracer:
         else:
             if event == _EVENT_STOP:
                 restart_interrupted_call(thread)
+            elif not event:
+                self._signalled.add(thread)
             # The runtime's calls are not followed. It stops again at its `exec`, before the program's first instruction.
             call_ptrace(_CONT if self._is_ending or is_runtime(thread) else _SYSCALL, thread, 0, 0 if event else cause)
 
