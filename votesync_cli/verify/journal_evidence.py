@@ -269,10 +269,12 @@ def read_journals(file: int, data_dirs: Sequence[Path]) -> list[NodeJournal]:
 def read_journals_of(path: Path, inode: int, data_dirs: Sequence[Path]) -> list[NodeJournal]:
     """Like `read_journals`, for a process that has not opened the file. Raises: OSError.
 
-    Return none if the path leads to another file in this process, as `/dev/stdin` does.
+    Return none if the path does not lead to that file in this process, as `/dev/stdin` and `/dev/fd/7` do not.
     """
+    if not path.exists() or path.stat().st_ino != inode:
+        return []
     with path.open("rb", buffering=0) as file:
-        return read_journals(file.fileno(), data_dirs) if os.fstat(file.fileno()).st_ino == inode else []
+        return read_journals(file.fileno(), data_dirs)
 
 
 def _voters_of(round_: Round) -> frozenset[int]:

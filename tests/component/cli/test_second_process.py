@@ -46,15 +46,16 @@ def test_journals_arrive_unchanged(tmp_path, name):
 
 
 @pytest.mark.skipif(not os.path.exists("/dev/stdin"), reason="needs /dev/stdin")
-def test_no_journal_is_compared_with_what_a_path_means_in_the_second_process(tmp_path):
+@pytest.mark.parametrize("path", ["/dev/stdin", "/dev/fd/77"])
+def test_no_journal_is_compared_with_what_a_path_means_in_the_second_process(tmp_path, path):
     inode = write_output(tmp_path, file_of(ROWS)).stat().st_ino
-    with call_in_second_process(read_journals_of, "/dev/stdin", inode, write_journals(tmp_path, ROUNDS)) as wait_for_journals:
+    with call_in_second_process(read_journals_of, path, inode, write_journals(tmp_path, ROUNDS)) as wait_for_journals:
         assert wait_for_journals() == []
 
 
 def test_a_call_that_fails_is_an_error_with_its_reason(tmp_path):
-    call = call_in_second_process(read_journals_of, tmp_path / "missing", 0, [])
-    with call as wait_for_journals, pytest.raises(EnvironmentFault, match="FileNotFoundError"):
+    call = call_in_second_process(read_journals_of, tmp_path, tmp_path.stat().st_ino, [])
+    with call as wait_for_journals, pytest.raises(EnvironmentFault, match="IsADirectoryError"):
         wait_for_journals()
 
 
@@ -62,7 +63,7 @@ def test_a_call_that_fails_is_an_error_with_its_reason(tmp_path):
 def test_the_process_ends_with_the_block_although_its_call_has_not_returned(tmp_path):
     os.mkfifo(tmp_path / "never written")
     others = set(psutil.Process().children())
-    with call_in_second_process(read_journals_of, tmp_path / "never written", 0, []):
+    with call_in_second_process(read_journals_of, tmp_path / "never written", (tmp_path / "never written").stat().st_ino, []):
         (process,) = set(psutil.Process().children()) - others
     assert not process.is_running()
 
