@@ -11,7 +11,6 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from node_runtime.client.history import now_mono
-from votesync_cli.advice import format_command
 from votesync_cli.chaos.accesses import Arrived, Done, Observer, Update
 from votesync_cli.chaos.lease import Lease
 from votesync_cli.chaos.lease_observer import LeaseObserver
@@ -31,7 +30,7 @@ from votesync_cli.cluster.project.project_files import make_directory
 from votesync_cli.cluster.project.removal import create_empty_file
 from votesync_cli.cluster.project.services import Service
 from votesync_cli.debug_log import suppress_and_log
-from votesync_cli.errors import CommandFailed, VotesyncError
+from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.stall import STALL_SECONDS
 from votesync_cli.progress import print_note
 from votesync_cli.result import PagePart
@@ -186,6 +185,9 @@ class SlowRun(ChaosRun):
         for node, count in test.turns.items():
             writes[node.partition("#")[0]] += count
         is_all_traced = not (self._lease or coverage.has_missed_change)
+        turns = test.turn_counter.summarize(has_seen_all=self.starts_nodes and test.has_file_stopped and is_all_traced)
+        if self.starts_nodes and self.growth.sizes[0] and not turns.is_rewritten:  # that size is 0 once the file was emptied
+            turns = turns._replace(earlier_lines=self._earlier_entries)
         facts = super().gather_facts(file, ending, under_load)
         return facts._replace(
             tested=self._count_tested_faults(),
@@ -195,7 +197,7 @@ class SlowRun(ChaosRun):
             tested_writes=tested.total(),
             tested_writers=len(tested),
             writes_by_node=dict(writes),
-            turns=test.turn_counter.summarize(has_seen_all=self.starts_nodes and test.has_file_stopped and is_all_traced),
+            turns=turns,
             last_write_by_node=self._written_at if is_all_traced else {},
             gaps=list(list_gaps(coverage, self.project, self.outcomes, ending)),
             crash_excuse=excuse_crashes(coverage, self.unexpected_exits),
@@ -221,11 +223,7 @@ class SlowRun(ChaosRun):
             self._worker.result()
         finally:
             self.cancel()
-        if self._may_need_content():
-            raise CommandFailed(
-                f"Before the first write, {'; '.join(self.unexpected_exits.values())}.",
-                f"See {format_command('tail --no-follow')}. {_EMPTY_FILE_HINT}",
-            )
+        self._mention_empty_file()
 
     def _open_observer(self) -> None:
         """Trace the user's containers, or else take a lease. Two built-in nodes may well repeat the same write at once."""
@@ -406,12 +404,9 @@ class SlowRun(ChaosRun):
             return file.read(len(SQLITE_HEADER)) == SQLITE_HEADER
         return False
 
-    def _may_need_content(self) -> bool:
-        """Return whether a node may have crashed because its declared file is empty."""
-        return bool(self.project.declared_file and self.unexpected_exits and not self._has_content())
-
     def _mention_empty_file(self) -> None:
-        if self._may_need_content():
+        """Say so if a node may have crashed because its declared file is empty."""
+        if self.project.declared_file and self.unexpected_exits and not self._has_content():
             print_note(_EMPTY_FILE_HINT)
 
 

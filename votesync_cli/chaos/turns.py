@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 
-from votesync_cli.chaos.accesses import TURN_GAP_S, Arrived, Done
+from votesync_cli.chaos.accesses import TURN_GAP_S, Arrived, Done, Program
 from votesync_cli.verify.answers import TurnCount
 
 _LONGEST_BURST_S = 1.0  # of writes without a gap that are taken for one turn
@@ -22,7 +22,8 @@ class TurnCounter:
         self._first_contents: list[Done] = []
         self._has_guessed = False
         self._has_rewritten = False
-        self._has_readers = False
+        self._readers: set[Program] = set()
+        self._has_written_after_read = False
         self._first_calls: dict[int, Arrived] = {}  # of the turns, until they are done
         self._later_calls: set[int] = set()
         self._last: Done | None = None  # the last change within a turn
@@ -49,12 +50,13 @@ class TurnCounter:
             if first and first.operation != "open":  # a lease does not show whether an `open` has led to a write
                 self.counts -= Counter([first.node])
         elif result.operation == "read":
-            self._has_readers = True
+            self._readers.add(result.program)
             self._has_read |= self._last is not None and self._last.program == result.program
         elif is_in_turn:
             earlier = [self._last] if self._last else self._first_contents
             is_overwrite = result.operation == "write" and any(map(result.overwrites, earlier))
             self._has_rewritten |= is_overwrite or result.operation in ("empty", "replace")
+            self._has_written_after_read |= result.program in self._readers
             self._has_emptied |= result.operation == "empty"
             self._has_read = False
             self._began_at = result.at if first else self._began_at
@@ -65,10 +67,10 @@ class TurnCounter:
     def summarize(self, *, has_seen_all: bool) -> TurnCount:
         """Return the count. A write that sets the file up looks like a first turn that finds no file.
 
-        But nodes that read the file do not replace each other's first content in their turns.
+        But nodes that read the file before they write do not replace each other's first content in their turns.
         """
         first_contents = len(self._first_contents) if self._has_rewritten else 0
-        if first_contents > 1 and self._has_readers:
+        if first_contents > 1 and self._has_written_after_read:
             first_contents = 0
         is_complete = has_seen_all and not self._has_guessed and first_contents <= 1
         return TurnCount(self.counts.total(), first_contents, self._has_rewritten, is_complete)

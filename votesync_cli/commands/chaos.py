@@ -18,13 +18,16 @@ from votesync_cli.cluster.engines.context import compose_file_path, read_project
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import MessagesOption, parse_duration_option
 from votesync_cli.commands.typer_adapter import print_error
+from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.chaos import run_chaos
 from votesync_cli.operations.chaos_setup import DEFAULT_SECONDS, ChaosSettings, StartFailed
+from votesync_cli.operations.run_outcome import MissingFile
 from votesync_cli.result import CommandResult, PagePart, Table, plural
 from votesync_cli.verify.answers import Code, Finding, Question
 from votesync_cli.verify.conclusion import decide
+from votesync_cli.verify.verdict import Report
 
 SeedOption = Annotated[int | None, typer.Option("--seed", metavar="N", help="Repeat the faults of an earlier run.")]
 LengthOption = Annotated[
@@ -65,7 +68,7 @@ def chaos(
     dry_run: DryRunOption = False,
     fresh: FreshOption = False,
     messages: MessagesOption = None,
-) -> ChaosResult | CommandResult:
+) -> ChaosResult | Report | CommandResult:
     """Inject random faults into a cluster under load, heal them, then verify the file.
 
     If the project is not running, it tries to start it first. In a directory without a project, it creates one, as `up` does.
@@ -87,6 +90,9 @@ def chaos(
     settings = ChaosSettings(seed, for_, drain, fault_kinds, bool(kinds), nodes, is_terminal, _render_text, fresh, messages)
     try:
         return run_chaos(global_options, settings)
+    except MissingFile as error:
+        log_suppressed_error()
+        return error.report
     except StartFailed as error:
         print_error(error)
         finding = Finding.of(Question.RUNS, Code.FAILED_START, "the project could not be built or started")

@@ -38,7 +38,7 @@ from votesync_cli.verify.conclusion import Result
 from votesync_cli.verify.findings import join_names
 from votesync_cli.verify.next_step import format_next_step
 from votesync_cli.verify.outcome import decide_outcome
-from votesync_cli.verify.questions import count_written, has_run_ended
+from votesync_cli.verify.questions import count_written, has_all_messages, has_run_ended
 from votesync_cli.verify.run_facts import RunFacts, RunState, is_open_round, summarize_file
 from votesync_cli.verify.verdict import Report, Status, Verdict, add_notes
 
@@ -69,11 +69,11 @@ def explain_missing_file(error: Inconclusive, run_evidence: RunEvidence, evidenc
     report = Report(str(run_evidence.file), size=0, blocks=0, rounds=0, sessions=0, seconds=0.0, verdicts=())
     report = replace(report, unanswered=len(unanswered), failed_start=describe_failed_start(run_evidence))
     report = add_notes(report, Note(error.message, is_about_run=True), *notes)
-    if not project:  # a run may have been recorded without its file, although the nodes wrote one
+    judged = add_result(report, run_evidence, evidence, request, run_evidence.read_verdict_of_services())
+    if project or judged.conclusion.reason is Code.CRASH:
+        explained.report = add_next_step(judged, judged.conclusion.next_step or hint)
+    else:  # a run may have been recorded without its file, although the nodes wrote one
         explained.report = replace(report, advice=hint)
-        return explained
-    report = add_result(report, run_evidence, evidence, request, run_evidence.read_verdict_of_services())
-    explained.report = add_next_step(report, report.conclusion.next_step or hint)
     return explained
 
 
@@ -122,6 +122,9 @@ def apply_facts(report: Report, facts: RunFacts) -> Report:
         report = excuse_open_round(report)
     if conclusion.result is Result.FAIL or conclusion.get_reply(Question.WRITERS) is not Reply.NOT_TESTED:
         report = replace(report, findings=tuple(note for note in report.findings if not note.lacks_exclusion_check))
+    if conclusion.result is Result.PASS and has_all_messages(facts):  # so the file has stopped because it is whole
+        notes = (note for note in report.findings if not (note.stalled_seconds or note.explains_pause))
+        report = replace(report, findings=tuple(notes))
     return replace(report, decision=conclusion, may_be_custom=not facts.is_built_in, is_only_text=facts.is_only_text)
 
 
@@ -155,13 +158,15 @@ def advise_on_count(facts: RunFacts, run: str = "") -> str:
     else:
         goes_on = bool(state.running_clients) or (state.may_write and not state.finished_clients)
     has_stopped = state.idle_nodes or state.stalled_seconds or state.is_past or not goes_on
-    if facts.expected_messages or not (count and has_stopped):
+    if count <= (facts.expected_messages or 0) or not has_stopped:
         return ""
     if decide_outcome(facts._replace(expected_messages=count)).result is not Result.PASS:
         return ""
     option = f"--run {quote_word(run)} " if run else ""
     # A gap in the numbers may be a real loss, so the user has to know the count from elsewhere.
     condition = f"If your clients have sent exactly {count:,}" if facts.file.problems else "If that is all"
+    if facts.expected_messages:
+        condition = f"If {count:,} is the right number"
     return format_next_step(f"{condition}, run:", format_command_line(f"verify {option}--messages {count}"))
 
 
@@ -189,7 +194,9 @@ def _choose_next_step(report: Report, facts: RunFacts, run_evidence: RunEvidence
 def _advise_on_users_nodes(report: Report, facts: RunFacts, run_evidence: RunEvidence, project: ComposeProject) -> str:
     conclusion = report.conclusion
     has_findings = any(each.answer in FAILURES for each in conclusion.answers)
-    if facts.untested_code or (report.older_lines and has_findings):
+    if report.failed_start and project.declared_file:  # --fresh would empty a file that the nodes may need
+        advice = format_next_step("Then start the project again:", format_command_line("up"))
+    elif facts.untested_code or (report.older_lines and has_findings):
         advice = advise_fresh_start(project.directory)
     elif report.is_empty:
         advice = _advise_on_empty_file(report, run_evidence, project)

@@ -149,3 +149,4 @@ class TurnCount(NamedTuple):
     first_contents: int = 0  # further writes, which were either first turns or have only set the file up
     is_rewritten: bool = False  # so the file's lines do not count the turns
     is_complete: bool = False  # the test has seen all calls from the start to the end, and these left no doubt
+    earlier_lines: int = 0  # that the file had before the test started the nodes, and to which they have appended

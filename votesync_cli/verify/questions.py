@@ -19,6 +19,7 @@ _WRITE_IN_TURN = "A node may write to this file only within its turn"
 _READ_IN_TURN = "The nodes compute each write from what they have read, so they have to read within their turn"
 _ONE_PERMISSION = "by what the nodes printed, only one had the permission at a time"
 _INEXACT_COUNT = "If your nodes rewrite the file, only the slow test counts their turns, and it may not have seen all"
+_EARLIER_LINES = "The file has that many only with the lines from before the test, which do not count"
 _NOTHING_WRITTEN = "the nodes have written nothing to the file"
 
 Findings = Iterator[Finding]
@@ -141,14 +142,18 @@ def count_written(facts: RunFacts) -> int:
     turns = facts.turns
     if not (file.has_own_format and turns.seen):
         return file.most_messages
-    counts = (file.most_messages, turns.seen, turns.seen + turns.first_contents)
-    usual = turns.seen if _hides_turns(facts) else file.most_messages
+    counts = (_count_new_lines(facts), turns.seen, turns.seen + turns.first_contents)
+    usual = turns.seen if _hides_turns(facts) else counts[0]
     return next((count for count in counts if count == facts.expected_messages), usual)
+
+
+def _count_new_lines(facts: RunFacts) -> int:
+    return facts.file.most_messages - facts.turns.earlier_lines
 
 
 def _hides_turns(facts: RunFacts) -> bool:
     """Return whether a file of the user's own is more than appended lines."""
-    return facts.turns.is_rewritten or facts.file.is_binary or facts.turns.seen > facts.file.most_messages
+    return facts.turns.is_rewritten or facts.file.is_binary or facts.turns.seen > _count_new_lines(facts)
 
 
 def _is_count_exact(facts: RunFacts) -> bool:
@@ -157,7 +162,7 @@ def _is_count_exact(facts: RunFacts) -> bool:
         return True
     if _hides_turns(facts):
         return facts.turns.is_complete and (facts.file.is_binary or facts.file.most_messages < (facts.expected_messages or 0))
-    return bool(facts.turns.seen)
+    return bool(facts.turns.seen) and facts.expected_messages != facts.file.most_messages  # with the earlier lines
 
 
 def describe_count(facts: RunFacts) -> str:
@@ -165,6 +170,8 @@ def describe_count(facts: RunFacts) -> str:
     count = count_written(facts)
     if count == facts.file.most_messages:
         return facts.file.content
+    if count == _count_new_lines(facts):
+        return plural(count, "new line")
     text = f"the file in {plural(count, 'turn')}"
     if not facts.turns.first_contents:
         return text
@@ -329,7 +336,8 @@ def check_expected_count(facts: RunFacts, *, has_ended: bool) -> Findings:
     elif has_ended and _is_count_exact(facts):
         yield on_messages(Code.MISSING_MESSAGES, text)
     elif has_ended:
-        yield on_messages(Code.POSSIBLE_LOSS, f"{text}. {_INEXACT_COUNT}")
+        reason = _EARLIER_LINES if expected == facts.file.most_messages else _INEXACT_COUNT
+        yield on_messages(Code.POSSIBLE_LOSS, f"{text}. {reason}")
     elif not facts.chaos:  # which ends a run that still writes
         yield on_run(Code.STILL_RUNNING, text)
 

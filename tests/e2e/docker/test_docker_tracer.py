@@ -6,6 +6,7 @@ import os
 import platform
 import re
 import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -13,7 +14,7 @@ import pytest
 
 from tests.e2e.docker.docker_cluster import docker, wipe
 from tests.support.cli import ROOT, votesync
-from tests.support.waiting import until
+from tests.support.waiting import LIMIT, until
 from votesync_cli.chaos import slow_stop
 from votesync_cli.chaos.accesses import Arrived
 from votesync_cli.chaos.tracer import Tracer
@@ -219,6 +220,23 @@ def test_only_a_signal_with_a_handler_interrupts_a_blocked_recv(make_project):
     assert log.read_text("utf-8") == "EINTR, handled: True\n"
 
 
+def test_a_timeout_ends_although_ignored_signals_keep_coming(make_project):
+    statements = """
+import select, signal
+def send_signals():
+    while not os.path.exists("done"):
+        signal.pthread_kill(threading.main_thread().ident, signal.SIGCHLD)
+        time.sleep(0.01)
+threading.Thread(target=send_signals).start()
+select.epoll().poll(1)
+open("value", "a").write("1")
+"""
+    directory = make_project(WAITING_NODE)
+    with trace(directory, statements) as tracer:
+        until(lambda: tracer.read_events(0.05), "the timeout has ended, and the node comes to write")
+        assert all(list_tracers(directory.name))
+
+
 def test_a_change_without_a_traced_call_is_noticed(make_project):
     directory = make_project(WAITING_NODE)
     with trace(directory, "open('value', 'a').write('1')") as tracer:
@@ -386,6 +404,8 @@ def test_nodes_that_stop_writing_and_stay_up_pass_only_with_the_number_that_the_
     assert "PASS: " in votesync(directory, "verify").stdout
     assert "PASS: " in votesync(directory, "report").stdout
     assert json.loads(votesync(directory, "runs", "--json").stdout)["verdict"] == "PASS"
+    said = votesync(directory, "verify", "--messages", "5", code=3).stdout
+    assert said.endswith("If 10 is the right number, run:\n  votesync verify --messages 10\n")
     assert "12 were expected" in votesync(directory, "verify", "--messages", "12", code=1).stdout
     assert "12 were expected" in votesync(directory, "verify", "--run", "latest", code=1).stdout
 
@@ -398,3 +418,31 @@ def test_a_node_that_dies_after_its_writes_fails_verify(make_project):
     until(lambda: docker("ps", "--quiet", "--filter", "status=exited", "--filter", f"name={directory.name}[-_]a"), "a has died")
     result = json.loads(votesync(directory, "verify", "--json", code=1).stdout.splitlines()[-1])
     assert (result["reason"], result["sentence"]) == ("crash", "FAIL: a crashed.")
+
+
+@pytest.mark.parametrize("is_fresh", [False, True], ids=["without a file", "with the empty file of --fresh"])
+def test_a_crash_before_the_first_write_is_a_result(make_project, is_fresh):
+    program = "import os, time\nwhile not os.path.exists('/data/go'): time.sleep(0.01)\nraise SystemExit(3)"
+    directory = make_project(program)
+    (directory / "data/value").unlink()
+    command = [sys.executable, "-m", "votesync_cli", "chaos", "--kinds", "slow", "--json", *["--fresh"] * is_fresh]
+    with subprocess.Popen(command, cwd=directory, stdout=subprocess.PIPE, text=True) as chaos:
+        until(lambda: list(directory.glob(".votesync/runs/*/run.json")), "the nodes have started")
+        (directory / "data/go").touch()
+        result = json.loads(chaos.communicate(timeout=LIMIT)[0].splitlines()[-1])
+    assert (chaos.returncode, result["verdict"]) == (1, "FAIL")
+    votesync(directory, "verify", *(() if is_fresh else ("--run", "latest")), code=1)
+
+
+def test_the_lines_from_before_the_test_do_not_count(make_project):
+    program = BANK.partition("for turn")[0] + (
+        "for turn in range(2):\n"
+        "    with open('/data/lock', 'a') as lock:\n"
+        "        fcntl.flock(lock, fcntl.LOCK_EX)\n"
+        "        with balance.open('a') as file: file.write('visit\\n')\n"
+    )
+    directory = make_project(program, STYLE="appends")
+    (directory / "data/value").write_text("header\n", "utf-8")
+    done = votesync(directory, "chaos", "--kinds", "slow", "--for", "600s", "--messages", "5", code=3)
+    assert "the nodes wrote 4 new lines, and 5 were expected" in done.stdout
+    votesync(directory, "verify", "--messages", "4")

@@ -181,8 +181,8 @@ def read_verdict(directory: Path) -> RunVerdict:
 
 
 def _read_turns(row: Row) -> TurnCount:
-    seen, first_contents, is_rewritten, is_complete = (int(row.get(key, 0)) for key in TurnCount._fields)
-    return TurnCount(seen, first_contents, bool(is_rewritten), bool(is_complete))
+    seen, first_contents, is_rewritten, is_complete, earlier_lines = (int(row.get(key, 0)) for key in TurnCount._fields)
+    return TurnCount(seen, first_contents, bool(is_rewritten), bool(is_complete), earlier_lines)
 
 
 def _select_rows(value: object) -> list[Row]:

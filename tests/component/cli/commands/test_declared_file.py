@@ -373,3 +373,10 @@ def test_the_script_for_a_class_uses_a_declared_file_only_inside_the_project(tmp
 
 def test_report_calls_a_missing_file_by_its_own_name(lab):
     assert "there is no visits.log" in votesync(lab.project.directory, "report", code=3).stderr
+
+
+def test_the_step_after_a_failed_start_keeps_the_file(lab):
+    lab.services.clear()
+    lab.project.paths.root.mkdir(exist_ok=True)
+    lab.project.paths.locate_rollback_log(lab.project.name).write_text("votesync: The build has failed.\n", "utf-8")
+    assert verify(lab, code=1)["next_step"] == "Then start the project again:\n  votesync up"

@@ -273,7 +273,11 @@ def test_idle_clients_pass_once_the_number_of_messages_is_known(lab):
     set_up_run(lab, GOOD, RUNNING)
     assert "Starts and runs? not tested the nodes wrote 6 messages, and then stopped" in show(lab, code=3)
     assert "FAIL: the run hangs" in lab.run("verify", "--messages", "8", code=1)
-    assert "PASS: " in lab.run("verify", "--messages", "6")
+    said = lab.run("verify", "--messages", "6")
+    assert "PASS: " in said
+    assert "has not grown" not in said
+    assert "deadlock" not in said
+    assert said.endswith("votesync chaos --kinds slow --messages 6 --fresh")
 
 
 def test_a_file_that_stops_after_a_node_was_killed_is_not_called_a_hang(lab):

@@ -88,6 +88,7 @@ def test_two_appends_of_one_node_are_told_apart_only_by_a_guess(turn, count):
         pytest.param(["a empty; a write", REWRITE.format("b")], TurnCount(1, 1, True, True), id="a counter without a file"),
         pytest.param(["a write", "b write", REWRITE.format("b")], TurnCount(1, 0, True, True), id="all set a counter up"),
         pytest.param(["a replace", "b replace"] * 2, TurnCount(2, 2, True, False), id="each writes its status"),
+        pytest.param([*["a replace", "b replace"] * 2, "a read"], TurnCount(2, 2, True, False), id="one prints the end"),
         pytest.param(["a write", "b append"], TurnCount(1, 0, False, True), id="a header"),
     ],
 )

@@ -160,6 +160,7 @@ def test_an_open_round_is_no_broken_rule_while_the_run_goes_on():
 OWN_FILE = make_report(UNCHECKED, blocks=0, rounds=0, sessions=0, whole_lines=24, malformed="own")
 SERVERS = RunState(needs_no_clients=True, idle_nodes=[IdleNode("a")])
 TESTED = [Finding.of(Question.WRITERS, Code.PASSED, "no second node came")]
+APPENDED = TurnCount(12, earlier_lines=12)
 REWRITES = TurnCount(24, is_rewritten=True, is_complete=True)
 FROM_NOTHING = REWRITES._replace(first_contents=1)
 
@@ -179,6 +180,9 @@ FROM_NOTHING = REWRITES._replace(first_contents=1)
         pytest.param(99, {"expected_messages": 30, "turns": REWRITES}, "INCONCLUSIVE possible-loss", id="lines may be meant"),
         pytest.param(1, {"expected_messages": 30, "turns": TurnCount(24)}, "INCONCLUSIVE possible-loss", id="unseen turns"),
         pytest.param(24, {"expected_messages": 30, "turns": TurnCount(24)}, "FAIL hang", id="too few lines"),
+        pytest.param(24, {"expected_messages": 12, "turns": APPENDED}, "PASS passed", id="after the lines of an earlier run"),
+        pytest.param(24, {"expected_messages": 24, "turns": APPENDED}, "INCONCLUSIVE possible-loss", id="only with old lines"),
+        pytest.param(24, {"expected_messages": 16, "turns": APPENDED}, "FAIL hang", id="too few new lines"),
         pytest.param(1, {"expected_messages": 30}, "INCONCLUSIVE possible-loss", id="a line that may be rewritten"),
         pytest.param(24, {"expected_messages": 1}, "INCONCLUSIVE extra-messages", id="too many lines"),
         pytest.param(24, {"expected_messages": 24, "observations": []}, "INCONCLUSIVE no-evidence", id="without the slow test"),

@@ -88,7 +88,7 @@ def test_a_failure_of_chaos_stays_after_another_test_and_is_stored(tmp_path):
     crash = Finding.of(Question.RUNS, Code.CRASH, "a exited")
     doubt = Finding.of(Question.WRITERS, Code.POSSIBLE_TWO_WRITERS, "b came too", [("0.1 s  b", "opens")])
     tested = Finding.of(Question.WRITERS, Code.PASSED, "nobody came")
-    turns = TurnCount(9, 1, is_rewritten=True)
+    turns = TurnCount(9, 1, is_rewritten=True, earlier_lines=2)
     verdict = RunVerdict().with_chaos([{"seed": 1}], [crash, doubt], TurnCount(5), NOON)
     verdict = verdict.with_chaos([{"seed": 2}], [tested], turns, NOON)
     verdict = add_check(verdict, "PASS").with_conclusion(decide([crash, doubt], NEEDS_MESSAGES), "chaos", NOON)
