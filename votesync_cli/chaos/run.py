@@ -440,8 +440,8 @@ class ChaosRun:
         self.have_nodes_ended = not are_restarted and ended.issuperset(node.name for node in self.project.nodes)
         self.have_clients_ended = not (are_restarted or self._running_clients) if clients else self.have_nodes_ended
 
-    def _expects_exit(self, service: str) -> bool:
-        """Return whether the test itself gives a service a reason to fail."""
+    def _expects_exit(self) -> bool:
+        """Return whether the test itself gives the services a reason to fail."""
         return False
 
     def _check_services(self) -> None:
@@ -457,7 +457,7 @@ class ChaosRun:
             if not controls_clients and (observed.role == "client" or observed.exit_code == 0):
                 continue  # a node of the user's may exit after its last round
             if observed.role == "node" and observed.service not in self.unexpected_exits:
-                message = f"{observed.service} exited{'' if self._expects_exit(observed.service) else ' unexpectedly'}"
+                message = f"{observed.service} exited{'' if self._expects_exit() else ' unexpectedly'}"
                 if observed.exit_code and (cause := describe_signal(observed, is_ours=self.project.node_kind.is_built_in)):
                     message += f": it was {cause}"
                 elif observed.exit_code is not None:

@@ -89,9 +89,12 @@ def list_objections(coverage: Coverage, ending: Ending, last_steps: Sequence[tup
 
 
 def excuse_crashes(coverage: Coverage, crashed: Collection[str]) -> str:
-    """Return a clause on how the test itself may have ended all these services, or ""."""
+    """Return a clause on how the test itself may have ended these services, or "".
+
+    The first such crash ends the test, so the tracer may no longer see that another service uses ptrace too.
+    """
     tracing = coverage.tracer.tracing_services if coverage.tracer else set()
-    if tracing and tracing.issuperset(crashed):
+    if not tracing.isdisjoint(crashed):
         return f"{join_names(sorted(tracing))} tried to use ptrace. {_PTRACE_REMEDY}"
     return _SQLITE_TIMEOUT if coverage.is_database and coverage.test.turns else ""
 

@@ -396,8 +396,8 @@ class SlowRun(ChaosRun):
         """Return whether the file has any content, or the nodes have written some and emptied it again."""
         return bool(self.growth.sizes[-1] or self._test.history.writers)
 
-    def _expects_exit(self, service: str) -> bool:
-        return bool(self._tracer and service in self._tracer.tracing_services)
+    def _expects_exit(self) -> bool:
+        return bool(self._tracer and self._tracer.tracing_services)
 
     def _is_database(self) -> bool:
         with suppress_and_log(OSError), self.growth.file.open("rb") as file:  # it may be missing

@@ -122,12 +122,13 @@ def test_an_sqlite_database_gets_no_yes():
     ("tracing", "is_database", "words"),
     [
         pytest.param("ab", False, "a, b tried to use ptrace", id="both nodes check for leaks"),
-        pytest.param("a", False, "", id="one of them has crashed without ptrace"),
+        pytest.param("a", False, "a tried to use ptrace", id="the other one does while the tracer ends"),
+        pytest.param("c", False, "", id="only a node that has not crashed uses ptrace"),
         pytest.param("", True, "it has held nodes inside SQLite's lock", id="they wait for SQLite"),
         pytest.param("", False, "", id="an ordinary crash"),
     ],
 )
-def test_crashes_are_excused_only_if_the_test_may_have_caused_them_all(tracing, is_database, words):
+def test_crashes_are_excused_only_if_the_test_may_have_caused_them(tracing, is_database, words):
     coverage = describe("ab")[0]._replace(tracer=SimpleNamespace(tracing_services=set(tracing)), is_database=is_database)
     assert excuse_crashes(coverage, ["a", "b"]).split(". ")[0].split(", for")[0] == words
 
