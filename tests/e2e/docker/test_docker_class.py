@@ -96,7 +96,7 @@ def test_a_project_is_judged_by_its_own_run(tmp_path, submit):
     code, table, feedback = check_class(tmp_path, "--messages", "2", "--pauses", "0", "--idle", "2")
     assert table["outcome"] == {"Inês Sá": "PASS", "al": "FAIL", "cy": "not graded"}, feedback
     assert table["reason"] == {"Inês Sá": "passed", "al": "failed-start", "cy": ""}
-    assert table["messages"] == {"Inês Sá": "2", "al": "", "cy": ""}
+    assert table["messages"] == {"Inês Sá": "2", "al": "0", "cy": ""}
     assert code == 1
     assert "error 42" in feedback
     assert "Every message, once? Yes: 2 messages, 1 from each of 2 clients, as expected." in feedback
