@@ -454,10 +454,11 @@ def test_a_crash_does_not_explain_a_missing_file_if_another_file_has_messages(tm
     assert "other.txt" in catch_missing_file(evidence).hint
 
 
-def test_a_run_that_was_recorded_without_its_file_is_inconclusive_although_a_node_has_crashed(tmp_path):
-    error = catch_missing_file(find_evidence(tmp_path, "run", None, EDITED, [CRASHED]))
+@pytest.mark.parametrize(("services", "verdict", "reason"), [([CRASHED], "FAIL", "crash"), ([], "INCONCLUSIVE", "empty-file")])
+def test_a_run_that_was_recorded_without_its_file_fails_only_for_a_crash(tmp_path, services, verdict, reason):
+    error = catch_missing_file(find_evidence(tmp_path, "run", None, EDITED, services))
     assert "runs show" in error.hint
-    assert error.report.verdict == "INCONCLUSIVE"
+    assert (error.report.verdict, error.report.conclusion.reason) == (verdict, reason)
 
 
 @pytest.mark.parametrize("is_named", [False, True], ids=["verify", "verify FILE"])
