@@ -134,7 +134,7 @@ class VoteLogIndex:
 
 
 def _select_outline(lines: list[bytes]) -> list[bytes]:
-    """Return the first and the last line of each node. All of `lines` match `_ROUND_LINE`."""
+    """Return the first and the last line of each node. All of `lines` are events of rounds, in their usual form."""
     nodes = [line.split(b",", 3)[2] for line in lines]
     first_lines = {nodes.index(node) for node in set(nodes)}
     last_lines = {node: number for number, node in enumerate(nodes)}
