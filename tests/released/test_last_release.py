@@ -24,22 +24,7 @@ def match_fields(names):
 
 
 # The intended differences: how the step in the changelog begins, and patterns for what the tests below find.
-DIFFERENCES = {
-    "If you use `Client` of `node_runtime`": ["node_runtime.client.client:Client*", "node_runtime.client.client:Ack*"],
-    "If you construct a `Report`": ["votesync_cli.verify.verdict:Report: *", "*.verdict:Counterexample: *"],
-    "If your program uses `Report.outcome`": [
-        *(f"votesync_cli.verify.verdict:Report.{name}*" for name in ("outcome", "sentence_so_far", "summary")),
-        "votesync_cli.verify.conclusion:Outcome*",
-    ],
-    "If a script reads the result of": [
-        *match_fields("outcome outcome_sentence outcome_so_far sentence_so_far word heading evidence facts signs own_format"),
-        *match_fields("summary explanation stalled finished wrong doubts"),
-        "votesync runs: .verdicts.verify[[]].*",  # a run stores its result once, in `conclusion`
-    ],
-    "If a script reads a JSON key that the manual does not show": match_fields(
-        "classes took evenness order_by moments rate_of reigns mood many most least below each even mend"
-    ),
-}
+DIFFERENCES = {}
 VARYING = {".counters", ".votes.states", ".order.clients"}  # their keys are what has happened so far, or names of sessions
 VARYING |= {f"{row}.{field}" for row in ("", ".verdict[]") for field in ("messages_by_client", "facts.file.by_client")}
 

@@ -40,11 +40,13 @@ RUNS += ["bd30f9c/compacted-run", "bd30f9c/defaults-run", "bd30f9c/recovered-run
 RUNS += ["689299e/compacted-run", "689299e/defaults-run", "689299e/recovered-run", "689299e/foreign", "689299e/secured"]
 RUNS += ["f4cb647/compacted-run", "f4cb647/defaults-run", "f4cb647/recovered-run", "f4cb647/foreign", "f4cb647/secured"]
 RUNS += ["eeb9791/compacted-run", "eeb9791/defaults-run", "eeb9791/recovered-run", "eeb9791/foreign", "eeb9791/secured"]
+RUNS += ["f968fd1/compacted-run", "f968fd1/defaults-run", "f968fd1/recovered-run", "f968fd1/foreign", "f968fd1/secured"]
 RUNS += ["5e5c6ee/hand-written-run", "5e5c6ee/failed-client-run", "5e5c6ee/text-logs-run", "5e5c6ee/standalone-run"]
 RUNS += ["bd30f9c/hand-written-run", "bd30f9c/failed-client-run", "bd30f9c/text-logs-run", "bd30f9c/standalone-run"]
 RUNS += ["689299e/hand-written-run", "689299e/failed-client-run", "689299e/text-logs-run", "689299e/standalone-run"]
 RUNS += ["f4cb647/hand-written-run", "f4cb647/failed-client-run", "f4cb647/text-logs-run", "f4cb647/standalone-run"]
 RUNS += ["eeb9791/hand-written-run", "eeb9791/failed-client-run", "eeb9791/text-logs-run", "eeb9791/standalone-run"]
+RUNS += ["f968fd1/hand-written-run", "f968fd1/failed-client-run", "f968fd1/text-logs-run", "f968fd1/standalone-run"]
 NEED_HISTORIES = ("session-order", "no-loss", "no-duplicate", "real-time")
 KILLED = ["1274c96/killed", "549f58a/copies", "229abfe/compacted", "ee370d4/compacted", "c070be3/compacted"]  # all at once
 KILLED += ["1bf6994/compacted", "ea60145/compacted", "5b816d0/compacted", "b59a5d6/compacted", "adc70a9/compacted"]
@@ -54,6 +56,7 @@ KILLED += ["bd30f9c/compacted"]
 KILLED += ["689299e/compacted"]
 KILLED += ["f4cb647/compacted"]
 KILLED += ["eeb9791/compacted"]
+KILLED += ["f968fd1/compacted"]
 REMOVED = ["1274c96/turns", "549f58a/members", "229abfe/defaults", "ee370d4/defaults", "c070be3/defaults"]  # with `down`
 REMOVED += ["ee370d4/recovered", "c070be3/recovered", "1bf6994/defaults", "ea60145/defaults", "ea60145/recovered"]
 REMOVED += ["5b816d0/defaults", "5b816d0/recovered", "5b816d0/text-logs"]
@@ -69,6 +72,7 @@ REMOVED += ["bd30f9c/defaults", "bd30f9c/recovered", "bd30f9c/text-logs"]
 REMOVED += ["689299e/defaults", "689299e/recovered", "689299e/text-logs"]
 REMOVED += ["f4cb647/defaults", "f4cb647/recovered", "f4cb647/text-logs"]
 REMOVED += ["eeb9791/defaults", "eeb9791/recovered", "eeb9791/text-logs"]
+REMOVED += ["f968fd1/defaults", "f968fd1/recovered", "f968fd1/text-logs"]
 # These were removed too, and are tested for every change.
 QUICK = ["1bf6994/recovered", "ea60145/text-logs", "5b816d0/standalone", "b59a5d6/standalone", "adc70a9/standalone"]
 QUICK += ["4193494/standalone", "f3243ea/standalone", "f8e57ff/standalone", "edd60bc/standalone", "f29388f/standalone"]
@@ -77,6 +81,7 @@ QUICK += ["bd30f9c/standalone"]
 QUICK += ["689299e/standalone"]
 QUICK += ["f4cb647/standalone"]
 QUICK += ["eeb9791/standalone"]
+QUICK += ["f968fd1/standalone"]
 TOO_OLD = {f"{commit}/standalone" for commit in COMMITS.values() if commit not in select_releases("0.15.0").values()}
 
 
