@@ -28,8 +28,7 @@ from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import ClusterOptions, RunOption
 from votesync_cli.commands.up import up
-from votesync_cli.debug_log import TimedAction, log_suppressed_error, suppress_and_log
-from votesync_cli.errors import CommandFailed
+from votesync_cli.debug_log import TimedAction, log_suppressed_error
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.following import VIEWER_NICENESS
@@ -166,11 +165,11 @@ def _serve_cluster(
 
 
 def _ensure_cluster(global_options: GlobalOptions) -> None:
-    """Start the cluster, unless some of its nodes run."""
+    """Start a project that has no services. To start services that have ended would change the run that the user looks at."""
     if compose_file_path(global_options).exists():
-        with open_project(global_options) as (engine, project), suppress_and_log(CommandFailed):
-            running_nodes(engine, project)
-            return
+        with open_project(global_options) as (engine, project):
+            if engine.observe(project):
+                return
     print_progress("There is no cluster here. Starting one.")
     up(global_options, ClusterOptions())
 
