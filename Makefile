@@ -21,6 +21,8 @@ FUZZES := $(VENV)/.votesync-fuzz
 BENCHES := $(VENV)/.votesync-benches
 DOCS_VENV := $(VENV)/docs-tools
 BUILDS_DOCS := $(DOCS_VENV)/.installed
+SYSTEM_VENV := $(VENV)/system-python
+SYSTEM_TESTS := $(SYSTEM_VENV)/.installed
 # The tools that check the page's scripts. Both run on Node.js 18, and depend on nothing but their own binaries.
 BIOME_VERSION := 2.6.11
 TYPESCRIPT_VERSION := 5.9.3
@@ -44,7 +46,7 @@ JOBS ?= 2
 BENCH ?= all
 MARKS ?= not long
 
-.PHONY: help venv demo check $(CHECKS) types-linux types-darwin scripts test smoke test-rest $(SUITES) tours long long-tests docker-suite solutions crashes sim sim-long verdicts mutants cli-mutants fuzz soak docs python-api configuration pictures bench clean
+.PHONY: help venv demo check $(CHECKS) types-linux types-darwin scripts test smoke test-rest $(SUITES) tours system-python long long-tests docker-suite solutions crashes sim sim-long verdicts mutants cli-mutants fuzz soak docs python-api configuration pictures bench clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@/ { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-14s%s\n", $$1, $$2 }' \
@@ -82,7 +84,7 @@ test: $(TESTS) ## Run the checks, the quick suites and the smoke tests, with rea
 	@$(BIN)/python -m tests.run_all check $(QUICK_SUITES) smoke
 
 test-rest: $(TESTS) ## Run what else a change has to pass before it lands: scripts, docs, the slow suites and tours; about an hour
-	@MARKS="not long and not smoke" $(BIN)/python -m tests.run_all scripts docs $(SLOW_SUITES) tours
+	@MARKS="not long and not smoke" $(BIN)/python -m tests.run_all scripts docs $(SLOW_SUITES) tours system-python
 
 check: $(TESTS) ## Lint, types, directions of imports, form of the code (alone: make lint, types, imports, form)
 	@$(MAKE) -s --jobs 2 --keep-going $(if $(filter output-sync,$(.FEATURES)),--output-sync) $(CHECKS)
@@ -128,6 +130,17 @@ smoke: $(TESTS) ## Run the tests of the slow suites that are marked as smoke
 
 tours: $(TESTS) ## Use votesync as an ordinary user on each current engine, or on one: make tours ON=docker|rootless|userns|podman
 	@$(BIN)/python -m tests.engines $(if $(WHOLE),whole-tour,tour) $(ON)
+
+$(SYSTEM_TESTS): pyproject.toml requirements-dev.txt | $(RUNS)
+	@echo "Installing votesync for /usr/bin/python3 (once)" >&2
+	@/usr/bin/python3 -m venv $(SYSTEM_VENV)
+	@$(SYSTEM_VENV)/bin/python -m pip install --prefer-binary -qq --disable-pip-version-check --no-compile \
+	  --constraint requirements-dev.txt --editable . pytest pytest-xdist hypothesis freezegun
+	@touch $@
+
+system-python: $(SYSTEM_TESTS) ## Run the unit tests, and a hand-written project on a current Docker, with /usr/bin/python3
+	@$(SYSTEM_VENV)/bin/python -m pytest tests/unit -m "not long" $(WORKERS)
+	@$(SYSTEM_VENV)/bin/python -m tests.engines one-project docker
 
 ##@ Before a release
 

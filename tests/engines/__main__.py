@@ -1,4 +1,4 @@
-"""`python -m tests.engines tour|whole-tour|suite [ENGINE…]`: runs the tour or all Docker tests on the engines of machine.sh."""
+"""`python -m tests.engines KIND [ENGINE…]`: runs the tour, a part of it, or all Docker tests on the engines of machine.sh."""
 
 import argparse
 import os
@@ -18,6 +18,7 @@ SUITE = "tests/e2e/docker", "-m", "", "--numprocesses", "2", "--dist", "loadgrou
 TESTS = {
     "tour": ([], 1500),
     "whole-tour": (["-m", ""], 3000),
+    "one-project": (["-k", "same_containers and networks"], 600),
     "suite": ([*SUITE, "--ignore", "tests/e2e/docker/test_podman.py"], 7200),
 }
 FETCH_SECONDS = 400
@@ -57,7 +58,7 @@ def list_machines(kind, engines):
     for engine in engines:
         if kind == "suite":
             machines.append((engine, []))
-        elif engine == "docker":
+        elif engine == "docker" and kind != "one-project":
             machines += [(engine, [file]) for file in TOUR]
         else:
             machines.append((engine, TOUR))
@@ -68,7 +69,7 @@ def run_tests(kind, engine, files, *, is_alone):
     """Run the tests on a new machine with this engine, print their output, and return whether they passed."""
     arguments, seconds = TESTS[kind]
     began = time.monotonic()
-    pytest = "python", "-m", "pytest", "-p", "no:cacheprovider"  # the user cannot write to the checkout
+    pytest = sys.executable, "-m", "pytest", "-p", "no:cacheprovider"  # the user cannot write to the checkout
     if kind != "suite":  # a tour is one process, so the checkout's bytecode serves it better than an empty cache of its own
         pytest = "env", "--unset", "PYTHONPYCACHEPREFIX", *pytest, "--durations", "5"
     has_passed, output = run_script(

@@ -21,7 +21,7 @@ from node_runtime.protocol.blocks import SEPARATOR, parse_body
 # A separator, or a block that `parse_body` accepts. Group 1 is its session.
 _COUNTED_LINE = re.compile(
     rb"\n(?:Container [^\S\n]*+\d{1,9}+[^\S\n]*+\nMensagem: client[ \[](\S+)"
-    rb"(?: time: \d++(?:\.\d++)?+ - message: |\] - \d++(?:\.\d++)?+ - M\[\d++\](?=\n))|" + ROUND_END[1:] + rb"(?=\n))"
+    rb"(?: time: \d++(?:\.\d++)? - message: |\] - \d++(?:\.\d++)? - M\[\d++\](?=\n))|" + ROUND_END[1:] + rb"(?=\n))"
 )
 
 

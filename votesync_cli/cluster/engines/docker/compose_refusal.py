@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 from pathlib import Path
 
-from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, run_docker_tool
+from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, query_docker_tool
 from votesync_cli.cluster.project.compose.file import read_project_name
 from votesync_cli.cluster.project.compose.sources import ComposeSources
 from votesync_cli.cluster.project.compose_reading import (
@@ -37,7 +37,7 @@ def explain_with_compose(error: ComposeFileError, sources: ComposeSources, name:
     if not command:
         return error
     options = list_compose_options(read_project_name(sources, name), sources.files, is_found=sources.is_found)
-    config = run_docker_tool([*command, *options, "config", "--quiet"], None, {"COMPOSE_ANSI": "never"}, QUERY_TIMEOUT)
+    config = query_docker_tool([*command, *options, "config", "--quiet"], {"COMPOSE_ANSI": "never"}, QUERY_TIMEOUT)
     if not config.has_failed or config.has_timed_out:
         return error
     return blame_on_refusal(error, describe_refusal(sources.main, config))

@@ -11,7 +11,7 @@ from contextvars import copy_context
 from pathlib import Path
 from typing import IO, NamedTuple
 
-from votesync_cli.programs import start_program
+from votesync_cli.programs import run_program, start_program
 from votesync_cli.progress import print_progress
 
 CONTROL_CODES = re.compile(r"\x1b\[[\d;]*m|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
@@ -23,11 +23,12 @@ _END_SECONDS = 5.0  # for a program to end after it was told to
 
 
 class ToolOutput(NamedTuple):
-    """What a program has printed on both of its streams."""
+    """What a program has printed. Only a query has an `answer`, its stdout; otherwise `text` has both streams."""
 
     text: str
     has_failed: bool
     has_timed_out: bool = False
+    answer: str = ""
 
     def list_warnings(self) -> list[str]:
         """Return the texts of its warnings."""
@@ -85,6 +86,18 @@ def run_docker_tool(
                 process.kill()
         process.wait()
     return ToolOutput("".join(lines), has_failed=process.returncode != 0 or not is_in_time, has_timed_out=not is_in_time)
+
+
+def query_docker_tool(command: Sequence[str], variables: Mapping[str, str], timeout: float) -> ToolOutput:
+    """Run a command that changes nothing, and keep its answer apart from its warnings and errors."""
+    try:
+        done = run_program(
+            command, env={**os.environ, **variables}, stdin=subprocess.DEVNULL, capture_output=True, timeout=timeout
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        return ToolOutput(str(error), has_failed=True, has_timed_out=not isinstance(error, OSError))
+    text = CONTROL_CODES.sub("", done.stderr.decode(errors="replace"))
+    return ToolOutput(text, has_failed=done.returncode != 0, answer=done.stdout.decode(errors="replace"))
 
 
 def print_last_lines(source: str, output: str) -> None:

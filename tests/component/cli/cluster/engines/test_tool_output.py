@@ -2,7 +2,7 @@
 
 import sys
 
-from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, run_docker_tool
+from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, query_docker_tool, run_docker_tool
 
 
 def test_the_reason_is_the_last_line_that_is_neither_a_warning_nor_routine():
@@ -21,3 +21,10 @@ def test_the_reason_is_the_last_line_that_is_neither_a_warning_nor_routine():
 def test_a_program_that_takes_too_long_is_ended():
     output = run_docker_tool([sys.executable, "-c", "import threading; threading.Event().wait()"], None, {}, timeout=0.01)
     assert (output.has_failed, output.has_timed_out) == (True, True)
+
+
+def test_a_warning_in_the_middle_of_an_answer_stays_out_of_it():
+    program = r"import os; os.write(1, b'{'); os.write(2, b'WARN[0000] old\n'); os.write(1, b'}')"
+    output = query_docker_tool([sys.executable, "-c", program], {}, timeout=60)
+    assert output.answer == "{}"
+    assert output.list_warnings() == ["old"]
