@@ -15,7 +15,7 @@ from node_runtime.clock import Clock
 from node_runtime.core.health import UNAVAILABLE, explain_timeout
 from node_runtime.core.intake import Incoming
 from node_runtime.core.members import rejection_reason
-from node_runtime.core.reads import LOG_END, correct_from_log, readable_end
+from node_runtime.core.reads import LOG_END, readable_end
 from node_runtime.core.state import CoreState
 from node_runtime.core.steps import (
     FILE,
@@ -29,7 +29,6 @@ from node_runtime.core.steps import (
     Submitted,
 )
 from node_runtime.disk.faulty import FaultyDisks
-from node_runtime.disk.shared_file import SharedFile
 from node_runtime.effects import Executor
 from node_runtime.errors import HOLD_ADVICE, HOLD_REASON, QUORUM_ADVICE, FileDiskError
 from node_runtime.event_log import EventLog
@@ -87,7 +86,6 @@ class Backend:
         config: NodeConfig,
         node: RunningNode,
         state: CoreState,
-        file: SharedFile,
         clock: Clock,
         faults: LinkFaults,
         disks: FaultyDisks | None,
@@ -95,7 +93,6 @@ class Backend:
         self._config = config
         self._node = node
         self._state = state
-        self._file = file
         self._clock = clock
         self._disks = disks
         self.fault_controller = FaultController(
@@ -137,7 +134,7 @@ class Backend:
         return readable_end(self._state)
 
     def read_log(self, start: int, size: int) -> bytes:
-        """Return `size` bytes of the file, or fewer if they are missing, known to be damaged, or cannot be read."""
+        """Return `size` bytes of the file, or fewer if they are missing, are damaged, or cannot be read."""
         end = start + size
         damaged = [damage for damage in self._state.damage.values() if damage.part == FILE]
         suspects = self._node.executor.tasks.fetcher.suspect_ranges
@@ -146,7 +143,7 @@ class Backend:
         if is_damaged or end > self.log_end():
             return b""
         try:
-            return correct_from_log(self._state, start, self._file.read(start, size))
+            return self._node.executor.checked_file.read(start, end)
         except FileDiskError:  # the caller sends the reader an error and counts it
             return b""
 

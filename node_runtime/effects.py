@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from functools import partial
 from typing import Any, Protocol
 
+from node_runtime.checkpoints.checked_reads import CheckedFile
 from node_runtime.checkpoints.scheduler import TaskScheduler
 from node_runtime.checkpoints.task import TaskContext
 from node_runtime.core.answers import Accepted, Answer, Refused
@@ -90,6 +91,7 @@ class Executor:
         broadcast_bulk = partial(driver.broadcast, bulk=True)
         self._task_context = TaskContext(core.state, journal, file, driver.enqueue_input, broadcast_bulk, driver.trace)
         self.tasks = TaskScheduler(self._task_context)
+        self.checked_file = CheckedFile(self._task_context, self.tasks.fetcher.suspect_ranges)
         self._state_log = StateLog(driver.trace)
         file.on_kept = self._log_kept
 

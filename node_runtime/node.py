@@ -11,10 +11,11 @@ import asyncio
 import os
 from collections.abc import Callable, Iterable
 
-from node_runtime import platform
+from node_runtime import platform, use_marks
 from node_runtime.backend import Backend
 from node_runtime.clock import Clock
 from node_runtime.core.consensus import Core
+from node_runtime.core.file_repair import has_seen_repair
 from node_runtime.core.members import revoked_keys_in_effect
 from node_runtime.core.state import Timing
 from node_runtime.core.steps import (
@@ -67,12 +68,14 @@ class Node:
         self._faults = LinkFaults(config.node, config.peers, config.seed)
         self.events = EventLog(core.state, clock, log)
         self.transport = create_transport(config, self, self._faults, core.state.identity.journal, self._is_member)
-        self.backend = Backend(config, self, core.state, file, clock, self._faults, disks)
+        self.backend = Backend(config, self, core.state, clock, self._faults, disks)
         self.gateway = self.backend.gateway
         self._inbox: list[Input] = []
         self._deferred: list[Input] = []  # goes to the core in its next step, but does not trigger one
         self._syncing = False
         self._closed = False
+        self._needs_use_mark = True
+        self._use_mark: int | None = None
         # Set while an output is executed. If an exception escapes, it stays set and the core is never stepped again: the core
         # may be ahead of the disk, so the node must not send anything more (invariant 24).
         self._has_unfinished_step = False
@@ -138,9 +141,15 @@ class Node:
         self._closed = True
         if self._timer is not None:
             self._timer.cancel()
+        finished = []
+        if self._use_mark is not None:
+            os.close(self._use_mark)
+            finished = use_marks.list_unlocked_marks(self._config.marker_dir)
         outcome = await self._loop.run_in_executor(None, self.executor.finish_file, self._config.marker_dir)
         if isinstance(outcome, FileFailed):
             self.events.add("file_error", error=outcome.error, retry_us=0)
+        else:
+            use_marks.remove_marks(finished)
         self.events.add("stop", reason=reason)
         self.events.write_pending()
         await self.gateway.close()
@@ -229,6 +238,9 @@ class Node:
                 self.events.step_time = (self._clock.wall(), self._clock.steady())
             if self._core.state.log.revoked_keys:
                 self.transport.revoke_keys(revoked_keys_in_effect(self._core.state))
+            if self._needs_use_mark and has_seen_repair(self._core.state):
+                self._needs_use_mark = False
+                self._use_mark = use_marks.set_mark(self._config.marker_dir, self._config.node)
             try:
                 inputs = self.executor.execute(output)
             except JournalFull as error:

@@ -5,8 +5,10 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+from node_runtime.file_system import file_size
 from node_runtime.protocol.block_parser import BODY_START, ROUND_END
 from node_runtime.protocol.layout import MARKER_DIR
+from node_runtime.use_marks import is_known_whole
 
 CHUNK = 256 * 1024
 _COPY_DIRECTORY = re.compile(r"node_\d+")
@@ -22,7 +24,7 @@ def read_chunk(path: Path, offset: int, *, whole_lines: bool = True) -> bytes:
     """
     try:
         with path.open("rb") as file:
-            if offset > _size(path):  # seek() refuses offsets that no file can have
+            if offset > file_size(path):  # seek() refuses offsets that no file can have
                 return b""
             file.seek(offset)
             data = file.read(CHUNK)
@@ -46,14 +48,17 @@ def find_longest_copy(path: Path) -> Path:
 
     Each copy is a prefix of the longest, and a node acknowledges only what its own copy has.
     """
-    has_markers = (path.parent / MARKER_DIR).exists()  # only a shared file has the nodes' marker files next to it
-    if not _COPY_DIRECTORY.fullmatch(path.parent.name) or has_markers:
+    if not _is_copy(path):
         return path
-    return max(path.parent.parent.glob(f"node_*/{path.name}"), key=_size, default=path)
+    return max(path.parent.parent.glob(f"node_*/{path.name}"), key=file_size, default=path)
 
 
-def _size(path: Path) -> int:
-    try:
-        return path.stat().st_size
-    except FileNotFoundError:
-        return 0
+def is_whole(path: Path) -> bool:
+    """Return whether the file, or its longest copy, is known to have every acknowledged message."""
+    shared_dir = path.parent.parent if _is_copy(path) else path.parent
+    return is_known_whole(path, shared_dir / MARKER_DIR)
+
+
+def _is_copy(path: Path) -> bool:
+    """Only a shared file has the nodes' marker files next to it."""
+    return bool(_COPY_DIRECTORY.fullmatch(path.parent.name)) and not any(path.parent.glob(f"{MARKER_DIR}/*/node_*"))

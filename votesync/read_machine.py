@@ -29,6 +29,7 @@ MAX_REPLY = 256 * 1024  # bytes of a line from a node
 NODE_TIMEOUT_S = 3.0  # a node that is silent for this long is given up; nodes send to following readers every second
 LOCAL_FALLBACK_S = 1.0  # how long each node may take to answer if the file is on this machine
 POLL_S = 0.05  # between two reads of a local file that is followed
+FILE_IN_DOUBT = "The file may lack the last messages, because the nodes have not stopped cleanly, or it was cut since."
 _MAX_PATIENCE_S = 30.0
 _FOLLOW_LOCAL_S = 2.0  # how long the local file is followed before the nodes are tried again
 _FOLLOW_LOCAL_AFTER_REFUSAL_S = 60.0
@@ -69,10 +70,11 @@ class Disconnect:
 
 @dataclass(frozen=True, slots=True)
 class ReadFile:
-    """Return the next lines of the local file, or of its furthest copy."""
+    """Return the next lines of the local file, or of its furthest copy. With `needs_whole`, None if its end may be missing."""
 
     path: Path
     offset: int
+    needs_whole: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,6 +141,7 @@ class Read:
         self._locate_at = clock()
         self._locate_pause = _MIN_LOCATE_PAUSE_S
         self._damage: NodeFailed | None = None  # set from a node's report of damage until a node serves the read again
+        self._is_file_in_doubt = False
         self._note_progress()
 
     def run(self) -> Steps[None]:
@@ -287,7 +290,7 @@ class Read:
     # --- from the local file ---
 
     def _read_file(self, path: Path, *, is_refused: bool) -> Steps[bool]:
-        """Read the local file, or follow it for a while. Return False if it ends before this reader's position.
+        """Read the local file, or follow it for a while. Return False if it may lack what the reader needs.
 
         A file that is too short may only have lost its end, which the nodes know and repair. Running nodes that refuse to
         serve reads cannot be asked, so they get the time for a repair.
@@ -295,7 +298,10 @@ class Read:
         until = self._clock() + (_FOLLOW_LOCAL_AFTER_REFUSAL_S if is_refused else _FOLLOW_LOCAL_S)
         while True:
             offset = self._cursor.start
-            data = yield ReadFile(path, offset)
+            data = yield ReadFile(path, offset, needs_whole=not self._follow)
+            self._is_file_in_doubt = data is None
+            if data is None:
+                return False
             new = self._cursor.accept(offset, data)
             if not self._cursor.is_within(offset + len(data)):
                 if is_refused and self._seconds_without_progress() >= _REPAIR_S:
@@ -352,7 +358,8 @@ class Read:
         Raises: TimeoutError.
         """
         if self._seconds_without_progress() >= self._time_limit():
-            raise Timeout(f"No node served the read within {self._timeout:g} s ({reason}).")
+            advice = f" {FILE_IN_DOUBT} Run `votesync up`." if self._is_file_in_doubt else ""
+            raise Timeout(f"No node served the read within {self._timeout:g} s ({reason}).{advice}")
         if self._follow and not self._has_warned and self._seconds_without_progress() >= min(NODE_TIMEOUT_S, self._timeout):
             self._has_warned = True
             log_record(logging.WARNING, f"no node serves the read ({reason}); still trying")

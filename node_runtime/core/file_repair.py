@@ -130,6 +130,11 @@ def _is_known_as_written(core: CoreState, offset: int) -> bool:
     return offset < core.seen_size or core.log.find_offset(offset) < max(core.file.known_round, core.last_in_file)
 
 
+def has_seen_repair(core: CoreState) -> bool:
+    """Return whether a leader is known to have compared the file with the log since this node has started."""
+    return core.seen_written or (core.is_ready_leader and core.file.state is FileState.GOOD)
+
+
 def find_known_size(core: CoreState) -> int | None:
     """Return a size that the shared file is known to have reached. None for a copy, or if a cut may not have been found yet."""
     is_checked = core.seen_written or core.file.state is FileState.GOOD

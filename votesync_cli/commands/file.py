@@ -14,11 +14,13 @@ import typer
 
 from votesync.entries import Entry, EntryParser, LogReplaced
 from votesync.read_cursor import Cursor
-from votesync.read_file import read_chunk
+from votesync.read_file import is_whole, read_chunk
+from votesync.read_machine import FILE_IN_DOUBT
 from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.cluster.engines.base import RemoteHosts
 from votesync_cli.cluster.engines.context import is_remote, open_engine, read_project
 from votesync_cli.cluster.engines.log_files import lines_from_chunks
+from votesync_cli.cluster.engines.node_status import look_at_nodes
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import parse_point_in_time
@@ -150,6 +152,8 @@ def _read_from_nodes(access: Path, cursor: Cursor, *, follow: bool) -> Chunks:
 
 def _read_project_file(global_options: GlobalOptions, project: ComposeProject, cursor: Cursor, *, follow: bool) -> Chunks:
     """Yield the project's file. Where one copy ends another can continue, since each is a prefix of the longest."""
+    if not follow and project.node_kind.is_built_in and project.output.exists() and not is_whole(project.output):
+        _require_healthy_node(global_options, project)
     with contextlib.ExitStack() as stack:
         engine = None
         hosts = check_hosts_file(global_options, project)
@@ -181,6 +185,14 @@ def _read_project_file(global_options: GlobalOptions, project: ComposeProject, c
         raise Inconclusive(f"There is no {project.output} yet.", advise_on_missing_output(project, is_running=False))
     if not cursor.is_within(end):
         raise _truncated_error(project)
+
+
+def _require_healthy_node(global_options: GlobalOptions, project: ComposeProject) -> None:
+    """Raise CommandFailed unless a node vouches for the file. Its lock cannot be seen from here on Docker Desktop."""
+    with suppress_and_log(VotesyncError), open_engine(global_options, project) as engine:
+        if any(node.is_healthy for node in look_at_nodes(engine, project)):
+            return
+    raise CommandFailed(FILE_IN_DOUBT, f"Run {format_command('up')}, and the nodes complete it.")
 
 
 def _read_local_file(project: ComposeProject, cursor: Cursor, *, whole_lines: bool) -> Generator[bytes, None, int]:

@@ -92,7 +92,7 @@ def test_readers_go_on_when_their_node_dies_and_the_furthest_copy_is_read_when_a
         log.append("after")
         assert {next(reader).text for reader in readers} == {"after"}
         assert texts(log.read(after=first)) == ["before", "after"]
-        cluster.kill(1, 2)
+        cluster.cli("stop", "1", "2")
         assert texts(log.read(after=first)) == ["before", "after"]
         with pytest.raises(TimeoutError, match="No node served the read"):
             list(votesync.open(access(), timeout=0.2).read())
@@ -165,6 +165,66 @@ def test_readers_are_told_when_the_log_was_replaced(make_cluster, tmp_path, how)
             next(reader)
     if how == "restore":
         assert texts(log.read(after=kept)) == ["new", "newer"]
+
+
+@pytest.mark.parametrize("words", [(), ("--copies",)], ids=["shared", "copies"])
+def test_invariant_113_the_file_is_read_without_nodes_only_if_it_is_known_to_be_whole(make_cluster, words):
+    cluster = start(make_cluster("whole", 3), *words)
+    cluster.cli("send", "--node", "0", "--no-failover", "paid")
+    cluster.kill(1, 2)
+    assert cluster.cli("file", "--messages").stdout == "paid\n"  # a node that still runs has seen no power cut
+    cluster.kill(0)
+    assert "votesync up" in cluster.cli("file", code=1).stderr
+    with pytest.raises(TimeoutError, match=r"may lack the last messages.*votesync up"):
+        list(votesync.open(cluster.directory, timeout=0.2).read())
+    cluster.cli("start", "0")
+    cluster.cli("stop", "0")
+    cluster.cli("file", code=1)  # without a majority, nothing was repaired
+    cluster.cli("up")
+    cluster.cli("send", "--node", "0", "--no-failover", "shipped")
+    cluster.kill(2)
+    cluster.cli("stop", "all")
+    assert cluster.cli("file", "--messages").stdout == "paid\nshipped\n"
+    assert texts(votesync.open(cluster.directory, timeout=LIMIT).read()) == ["paid", "shipped"]
+
+
+def test_a_file_that_was_cut_after_a_clean_stop_is_not_read(make_cluster):
+    cluster = start(make_cluster("cut", 1))
+    cluster.cli("send", "paid")
+    cluster.cli("stop", "all")
+    (cluster.directory / "shared_data" / "output.txt").write_bytes(b"")
+    assert "votesync up" in cluster.cli("file", code=1).stderr
+
+
+@pytest.mark.parametrize(
+    ("checkpoint_bytes", "words"),
+    [
+        pytest.param(2**26, (), id="in the journal"),
+        pytest.param(2**20, (), id="before a checkpoint"),
+        pytest.param(2**20, ("--copies", "--keep", "recent"), id="in a compacted copy"),
+    ],
+)
+def test_invariant_113_an_old_byte_that_was_changed_is_repaired_and_not_sent(make_cluster, checkpoint_bytes, words):
+    cluster = make_cluster("changed", 3)
+    services = {f"cluster_sync_{number}": {"environment": {"CHECKPOINT_BYTES": str(checkpoint_bytes)}} for number in (1, 2, 3)}
+    (cluster.directory / "compose.override.yml").write_text(json.dumps({"services": services}), "utf-8")
+    start(cluster, *words)
+    sent = ["paid 100", *(f"{number} {'x' * 10_000}" for number in range(2000))]  # more than the nodes keep in memory
+    with votesync.open(cluster.directory, timeout=LIMIT) as log:
+        for first in range(0, len(sent), 20):
+            log.append_all(sent[first : first + 20])
+        assert texts(log.read()) == sent
+        changed = max(cluster.directory.glob("shared_data/**/output.txt"))
+        with changed.open("r+b") as file:
+            file.seek(file.read(1000).index(b"paid 100"))
+            file.write(b"paid 900")
+
+        def is_repaired():
+            assert texts(log.read()) == sent
+            return b"paid 100" in changed.read_bytes()
+
+        until(is_repaired, "the byte is repaired")
+    assert b"paid 900" in next(changed.parent.glob("output-kept-*")).read_bytes()
 
 
 @pytest.mark.long
