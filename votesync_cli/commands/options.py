@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import re
 from collections.abc import Collection, Iterable, Iterator
 from datetime import UTC, datetime, timedelta
@@ -11,7 +12,9 @@ from typing import Annotated, Any
 
 import typer
 
+from node_runtime.file_system import file_size
 from node_runtime.protocol.config import TUNABLES, format_variable
+from votesync_cli.cluster.project.project_files import translate_os_errors
 from votesync_cli.cluster.project.spec import OPTIONS, SETTING_TYPES, flag_of
 from votesync_cli.commands import completions
 from votesync_cli.debug_log import suppress_and_log
@@ -28,6 +31,29 @@ _HELP_SECTIONS = {
     **dict.fromkeys(("publish", "listen", "tls", "insecure", "faults"), "Access and security"),
     **dict.fromkeys(("node", "node_image", "node_protocol"), "Nodes of your own"),
 }
+# How a file of each kind begins that an option can name as its output.
+_OUTPUT_KINDS = {
+    "an HTML page": rb"(?i)<!doctype html|<html",
+    "an SVG image": rb"<svg",
+    "a report in Markdown": rb"# votesync report",
+    "a log for ShiViz": rb"\(\?<host>",
+    "a JUnit report": rb"(?:<\?xml[^>]*>\s*)?<testsuite",
+    "an archive": rb"\x1f\x8b",
+}
+
+
+def output_option(*flags: str, kind: str, help: str) -> Any:
+    """Declare an option that names a file to write. It replaces only a file of that kind, so never the shared file."""
+    beginning = _OUTPUT_KINDS[kind]
+
+    def check_output(path: Path | None) -> Path | None:
+        if path is not None and file_size(path):
+            with translate_os_errors(path), path.open("rb") as file:
+                if not re.match(beginning, file.read(256).removeprefix(codecs.BOM_UTF8)):
+                    raise UsageError(f"{flags[-1]} would replace {path}, which is not {kind}.", "Name another file.")
+        return path
+
+    return typer.Option(*flags, metavar="FILE", help=help, callback=check_output)
 
 
 def parse_duration_option(text: object) -> float:

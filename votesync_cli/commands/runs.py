@@ -13,6 +13,7 @@ from votesync_cli.cluster.engines.context import compose_sources, open_engine, r
 from votesync_cli.cluster.project.ownership import require_own_state
 from votesync_cli.cluster.project.spec import WATCH_RATE
 from votesync_cli.commands import completions
+from votesync_cli.commands.options import output_option
 from votesync_cli.commands.typer_adapter import CommandApp
 from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.evidence.reading.locate import find_runs_directory, resolve_run_directory
@@ -109,7 +110,7 @@ def keep(
 def pack(
     global_options: GlobalOptions,
     run: RunArgument = store.LATEST,
-    output: Annotated[Path | None, typer.Option("-o", "--output", metavar="FILE", help="The archive to write.")] = None,
+    output: Annotated[Path | None, output_option("-o", "--output", kind="an archive", help="The archive to write.")] = None,
     force: Annotated[bool, typer.Option("--force", help="Overwrite the archive if it exists.")] = False,
 ) -> Said:
     """Pack a run into one archive.

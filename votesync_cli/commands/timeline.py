@@ -10,7 +10,7 @@ import typer
 
 from node_runtime.file_system import read_small_file
 from votesync_cli.advice import format_command_line
-from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
+from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption, output_option
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.decoding import convert_to_utf8
 from votesync_cli.errors import Inconclusive, UsageError
@@ -50,9 +50,9 @@ ClientsOption = Annotated[bool, typer.Option("--clients", help="Add a lane for e
 VerdictOption = Annotated[
     Path | None, typer.Option("--verdict", metavar="FILE", help="Mark the violations in FILE, the output of `verify --json`.")
 ]
-SvgOption = Annotated[Path | None, typer.Option("--svg", metavar="FILE", help="Write an SVG file.")]
-HtmlOption = Annotated[Path | None, typer.Option("--html", metavar="FILE", help="Write an HTML page to zoom and filter.")]
-ShivizOption = Annotated[Path | None, typer.Option("--shiviz", metavar="FILE", help="Write a log for ShiViz.")]
+SvgOption = Annotated[Path | None, output_option("--svg", kind="an SVG image", help="Write an SVG file.")]
+HtmlOption = Annotated[Path | None, output_option("--html", kind="an HTML page", help="Write an HTML page to zoom and filter.")]
+ShivizOption = Annotated[Path | None, output_option("--shiviz", kind="a log for ShiViz", help="Write a log for ShiViz.")]
 
 
 def timeline(

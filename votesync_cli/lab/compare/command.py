@@ -12,7 +12,7 @@ import typer
 
 from votesync_cli.cluster.project.compose.file import template_file
 from votesync_cli.commands import completions
-from votesync_cli.commands.options import check_known
+from votesync_cli.commands.options import check_known, output_option
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import TimedOut, VotesyncError
 from votesync_cli.global_options import GlobalOptions
@@ -50,7 +50,7 @@ ScenarioOption = Annotated[
         autocompletion=completions.from_choices(*SCENARIOS),
     ),
 ]
-HtmlOption = Annotated[Path | None, typer.Option("--html", metavar="FILE", help="Also write a page with plots.")]
+HtmlOption = Annotated[Path | None, output_option("--html", kind="an HTML page", help="Also write a page with plots.")]
 
 
 def compare(

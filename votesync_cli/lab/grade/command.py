@@ -19,7 +19,7 @@ from votesync_cli.cluster.engines.context import compose_sources
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.spec import MAX_CUSTOM_NODES
 from votesync_cli.commands import completions
-from votesync_cli.commands.options import check_known, parse_timeout
+from votesync_cli.commands.options import check_known, output_option, parse_timeout
 from votesync_cli.errors import Inconclusive, check_range
 from votesync_cli.evidence.reading.locate import find_runs_directory
 from votesync_cli.global_options import GlobalOptions
@@ -71,7 +71,9 @@ TimeoutOption = Annotated[
     ),
 ]
 RepeatOption = Annotated[int, typer.Option(metavar="N", help="Play each run N times, to find bugs that show only rarely.")]
-JunitOption = Annotated[Path | None, typer.Option("--junit", metavar="FILE", help="Also write the grades as JUnit XML.")]
+JunitOption = Annotated[
+    Path | None, output_option("--junit", kind="a JUnit report", help="Also write the grades as JUnit XML.")
+]
 
 
 class PlannedRun(NamedTuple):
