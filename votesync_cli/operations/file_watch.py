@@ -16,6 +16,7 @@ from votesync_cli.advice import format_command
 from votesync_cli.cluster.deploy.edited_scripts import describe_edited_script
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, ServiceState
 from votesync_cli.cluster.engines.idle_clients import advise_on_sending
+from votesync_cli.cluster.project.file_set import NoRoom
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.runs import recorder, store
@@ -25,7 +26,7 @@ from votesync_cli.progress import print_note, print_warning
 
 
 class FileWatch:
-    """Watches a project's file during one command. `before` has the services as that found them. No method fails."""
+    """Watches a project's file during one command. `before` has the services as that found them."""
 
     def __init__(self, project: ComposeProject, before: Sequence[ServiceState]) -> None:
         self._project = project
@@ -63,7 +64,10 @@ class FileWatch:
                 self._report_new_file(is_done=is_done)
 
     def prepare_start(self, names: Collection[str], *, created: Collection[str] = (), replaced: Collection[str] = ()) -> None:
-        """Call this right before these services start. Of them, the `created` are new, and the `replaced` are recreated."""
+        """Call this right before these services start. Of them, the `created` are new, and the `replaced` are recreated.
+
+        Raises: NoRoom if they may empty the file, and the disk has no room for a copy.
+        """
         if not names:
             return
         self._compare_file()
@@ -73,7 +77,7 @@ class FileWatch:
         self._copy = None
         # Nodes that run may be within a rewrite of a declared file.
         between_writes = delay_writers(project.output) if project.declared_file and self._running else contextlib.nullcontext()
-        with store.warn_on_failure(f"no copy of {project.output.name} is kept"), between_writes:
+        with store.warn_on_failure(f"no copy of {project.output.name} is kept", unless=NoRoom), between_writes:
             size = file_size(project.output) if project.output.is_file() else 0
             start = replace(Start.at(project.output, size), replaced=tuple(replaced))
             self._starts.append(self._add_services(start, names, {*created, *replaced}))

@@ -31,6 +31,10 @@ from votesync_cli.errors import EnvironmentFault
 _INDEX_SUFFIX = "-shm"  # SQLite rebuilds this file from the others, and changes it even to read
 
 
+class NoRoom(EnvironmentFault):
+    """The disk has too little free space for a copy."""
+
+
 def list_with_companions(file: Path) -> list[Path]:
     """Return a file, and after it the companions that it has if it is a database. They need not exist."""
     return [file, *(file.with_name(file.name + suffix) for suffix in COMPANION_SUFFIXES)]
@@ -62,14 +66,14 @@ def copy_files(copies: Mapping[Path, Path], *, reserve: int = 0) -> None:
 
     So many bytes of `reserve` have to stay free on the disk.
 
-    Raises: EnvironmentFault, which names the space that is needed if there is too little.
+    Raises: NoRoom, which names the space that is needed; EnvironmentFault.
     """
     if not copies:
         return
     first = next(iter(copies))
     directory = copies[first].parent
     needed = sum(map(file_size, copies)) + reserve
-    no_room = EnvironmentFault(
+    no_room = NoRoom(
         f"There is no room for a copy of {relative_to_cwd(first)}: that needs {needed:,} free bytes"
         f" in {relative_to_cwd(directory)}.",
         "Free some disk space, and run the command again.",

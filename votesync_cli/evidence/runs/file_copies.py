@@ -37,7 +37,6 @@ from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.runs.gather import CopyBudget
 from votesync_cli.progress import print_note, print_warning
 
 _CLOSE_WAIT_S = 0.5  # for the nodes to close the file; some never do
@@ -59,7 +58,6 @@ def keep_file(project: ComposeProject) -> Path:
     if spare.exists():  # it could not be released, and may be all that is left of an older file
         raise EnvironmentFault(f"{relative_to_cwd(spare)} is in the way.", "Move it elsewhere.")
     make_directory(spare.parent)
-    _require_room(project)
     _copy_file(project, spare)
     return spare
 
@@ -73,15 +71,6 @@ def _find_same_copy(project: ComposeProject, copies: list[Path]) -> Path | None:
     file = project.output
     same = (copy for copy in copies if copy.is_file() and has_same_content(file, copy) and has_same_companions(file, copy))
     return next(same, None)
-
-
-def _require_room(project: ComposeProject) -> None:
-    """Raise EnvironmentFault unless all copies together, with a new one, fit into the size limit of a run."""
-    size = measure_files(project.output)
-    room = max(0, CopyBudget.default(project.paths.kept).bytes - store.disk_size(project.paths.kept))
-    if size > room:
-        problem = f"It has {size:,} bytes, and {relative_to_cwd(project.paths.kept)} may take only {room:,} more."
-        raise EnvironmentFault(problem, "Free some disk space.")
 
 
 def _copy_file(project: ComposeProject, copy: Path, *, reserve: int = 0) -> None:

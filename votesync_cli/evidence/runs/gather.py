@@ -15,13 +15,16 @@ from functools import partial
 from pathlib import Path
 from typing import BinaryIO
 
-from node_runtime.file_system import ignore_refusal
+from node_runtime.file_system import file_size, ignore_refusal
 from node_runtime.protocol.block_parser import BLOCK_START, ROUND_END
 from votesync_cli import system
+from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project import project_files, recovery
+from votesync_cli.cluster.project.file_set import NoRoom
 from votesync_cli.cluster.project.node_kinds import PRINTED_FILE
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
+from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.activity import Activity
@@ -33,6 +36,7 @@ from votesync_cli.evidence.votelog.blocks import LineCounter
 
 MAX_RUN_BYTES = 1024 * 1024 * 1024
 MAX_GATHER_SECONDS = 15.0  # so that `down` is not delayed
+_DISK_SHARE = 4  # a run takes at most a quarter of the free disk space
 _OUTPUT_SECONDS = 5.0  # always available for output.txt, even after the deadline
 _STOP_SECONDS = 1.0  # for a log reader to notice that it has to stop
 _PARALLEL_LOGS = 8  # services whose logs are read at the same time
@@ -52,6 +56,7 @@ class CopyBudget:
     deadline: float
     missing: list[str] = field(default_factory=list)
     truncated_logs: list[str] = field(default_factory=list)
+    excess: str = "over the size limit of a run"  # the reason for what does not fit
 
     @classmethod
     def default(cls, location: Path) -> CopyBudget:
@@ -59,12 +64,12 @@ class CopyBudget:
 
         Raises: OSError.
         """
-        size = MAX_RUN_BYTES
+        deadline = time.monotonic() + MAX_GATHER_SECONDS
         with ignore_refusal():
             disk = shutil.disk_usage(location)
-            if disk.total:  # a FUSE file system that does not know its size reports 0
-                size = min(size, disk.free // 4)
-        return cls(size, time.monotonic() + MAX_GATHER_SECONDS)
+            if disk.total and disk.free // _DISK_SHARE < MAX_RUN_BYTES:  # a FUSE file system may report 0 as its size
+                return cls(disk.free // _DISK_SHARE, deadline, excess="too little free disk space")
+        return cls(MAX_RUN_BYTES, deadline)
 
     @classmethod
     def unlimited(cls) -> CopyBudget:
@@ -76,11 +81,31 @@ class CopyBudget:
         if time.monotonic() > self.deadline:
             reason = "out of time"
         elif size > self.bytes:
-            reason = "over the size limit of a run"
+            reason = self.excess
         else:
             return False
         self.missing.append(f"{what} ({size:,} bytes): {reason}")
         return True
+
+
+def require_room_for_logs(engine: Engine, project: ComposeProject, services: Sequence[ServiceState]) -> None:
+    """Raise NoRoom if the disk is too full to record the logs of services that are about to be removed. Raises: OSError."""
+    room = CopyBudget.default(project.paths.runs if project.paths.runs.is_dir() else project.directory).bytes
+    if room >= MAX_RUN_BYTES:
+        return
+    sizes = []
+    for _, read, _ in _list_logs(engine, project, services, Path()):
+        with suppress_and_log(VotesyncError):  # a log that cannot be read takes no space
+            sizes.append(sum(map(len, read())))
+    logs = max(sizes, default=0) * len(sizes)  # all get the same limit
+    files = [project.output, *(project.shared_dir / project_files.HISTORY_DIR).glob("*.jsonl")] if project.services else []
+    if logs and logs + sum(size for size in map(file_size, files) if size <= room) > room:
+        needed = _DISK_SHARE * min(MAX_RUN_BYTES, logs + sum(map(file_size, files)))
+        raise NoRoom(
+            f"The services were not removed, because their logs would be lost: recording them needs {needed:,} free bytes"
+            f" in {project_files.relative_to_cwd(project.paths.runs)}.",
+            f"Free some disk space, and run the command again. To give up the logs, run {format_command('down --no-keep')}.",
+        )
 
 
 def gather_evidence(
@@ -229,10 +254,10 @@ def _regular_files(directory: Path) -> list[Path]:
     return [file for file in sorted(directory.iterdir()) if file.is_file() and not file.is_symlink()]
 
 
-def copy_logs(
-    engine: Engine, project: ComposeProject, services: Sequence[ServiceState], stage: Path, budget: CopyBudget
-) -> None:
-    """Copy each service's log below `stage`. Each has its own thread, since an engine may hang."""
+def _list_logs(
+    engine: Engine, project: ComposeProject, services: Sequence[ServiceState], stage: Path
+) -> list[tuple[str, Callable[[], Iterator[bytes]], Path]]:
+    """Return the name of each log, a function that reads it, and its place below `stage`."""
     logs: list[tuple[str, Callable[[], Iterator[bytes]], Path]] = [
         (state.service, partial(engine.raw_log, project, state.service), recorded_log_path(stage, state)) for state in services
     ]
@@ -240,10 +265,18 @@ def copy_logs(
     # A recorded log lacks the times that the engine has for its lines. For local nodes, the links record them.
     if not kind.has_admin_socket or (kind.has_links and any(state.container for state in services)):
         logs.append(("printed lines", partial(read_printed_records, engine, project), stage / store.CLIENTS / PRINTED_FILE))
+    return logs
+
+
+def copy_logs(
+    engine: Engine, project: ComposeProject, services: Sequence[ServiceState], stage: Path, budget: CopyBudget
+) -> None:
+    """Copy each service's log below `stage`. Each has its own thread, since an engine may hang."""
+    logs = _list_logs(engine, project, services, stage)
     for start in range(0, len(logs), _PARALLEL_LOGS):
         batch = logs[start : start + _PARALLEL_LOGS]
         limit = budget.bytes // len(batch)
-        readers = [_LogCopier(service, read, target, limit) for service, read, target in batch]
+        readers = [_LogCopier(service, read, target, limit, budget.excess) for service, read, target in batch]
         for reader in readers:
             reader.target.parent.mkdir(exist_ok=True)
             reader.start()
@@ -267,7 +300,7 @@ def copy_logs(
 class _LogCopier(threading.Thread):
     """Copies one service's log. After `stop` or `limit` bytes it ends with a complete line, and `problem` says why."""
 
-    def __init__(self, service: str, read: Callable[[], Iterator[bytes]], target: Path, limit: int) -> None:
+    def __init__(self, service: str, read: Callable[[], Iterator[bytes]], target: Path, limit: int, excess: str) -> None:
         super().__init__(name=f"log-{service}", daemon=True)
         self.service = service
         self.target = target
@@ -276,6 +309,7 @@ class _LogCopier(threading.Thread):
         self.problem = ""
         self._read = read
         self._limit = limit
+        self._excess = excess
 
     def run(self) -> None:
         """Read until the end."""
@@ -285,7 +319,7 @@ class _LogCopier(threading.Thread):
                     out.write(chunk)
                     self.written += len(chunk)
                     if self.stop.is_set() or self.written > self._limit:
-                        self.problem = "out of time" if self.stop.is_set() else "over the size limit of a run"
+                        self.problem = "out of time" if self.stop.is_set() else self._excess
                         break
             if self.problem:
                 self.written = _truncate_to_lines(self.target, self._limit)

@@ -1,7 +1,7 @@
 """Records a run: `up` opens it, `down` and `runs keep` gather its evidence, `verify` and `chaos` add their verdicts.
 
-None of this makes those commands fail: a problem is reported as a note on stderr. Evidence is gathered in a staging directory
-until it is complete; `run.json` says `gathering` while it is being moved into place.
+Only a disk without room for the logs makes a command fail; other problems are notes. Evidence is gathered in a staging
+directory until it is complete; `run.json` says `gathering` while it is being moved into place.
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ from votesync_cli.cluster.engines.context import load_selected_project
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.compose.file import read_text
 from votesync_cli.cluster.project.compose.sources import find_sources
+from votesync_cli.cluster.project.file_set import NoRoom
 from votesync_cli.cluster.project.recovery import current_generation
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.debug_log import suppress_and_log
@@ -35,7 +36,7 @@ from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.activity import Activity, observe_activity
 from votesync_cli.evidence.runs.file_copies import release_spare_copy
-from votesync_cli.evidence.runs.gather import CopyBudget, copy_logs, gather_evidence
+from votesync_cli.evidence.runs.gather import CopyBudget, copy_logs, gather_evidence, require_room_for_logs
 from votesync_cli.evidence.runs.recorded_services import add_services, recorded_log_path
 from votesync_cli.evidence.runs.results import size_notice
 from votesync_cli.evidence.runs.sharing import share_files
@@ -133,7 +134,7 @@ def _end_run_of_old_nodes(
     engine: Engine, project: ComposeProject, now: datetime, old_compose: str | None, observed: Activity | None
 ) -> store.Run | None:
     """Record and end the run of the existing nodes. If Compose has started them, they have none yet, so open one first."""
-    with store.warn_on_failure("the run is not recorded"):
+    with store.warn_on_failure("the run is not recorded", unless=NoRoom):
         if store.current_run(project) is None:
             run = open_run(project, engine.name, {}, RunStart(now))
             if old_compose is not None:
@@ -262,8 +263,10 @@ def finish_run(engine: Engine, project: ComposeProject, observed: Activity | Non
     """Gather all evidence right before the services are removed, and end the run; None if that fails.
 
     If the services were stopped for that, `observed` is their state before.
+
+    Raises: NoRoom if their logs do not fit on the disk.
     """
-    with store.warn_on_failure("the run is not recorded"):
+    with store.warn_on_failure("the run is not recorded", unless=NoRoom):
         # If the directory was replaced by a backup, running nodes still write to the old one. Their logs then have rounds
         # that are not in the project's file. Mark these logs, so that `explain` does not show those rounds in a later run.
         observed = observed or observe_activity(engine, project)
@@ -297,8 +300,10 @@ def record_run(
     if not project.nodes:
         project = _read_recorded_project(project, run)
         observed = None  # that file may name more services
+    observed = observed or observe_activity(engine, project)
     if end:
         release_spare_copy(project)  # the run's evidence may need the disk space of that copy
+        require_room_for_logs(engine, project, observed.services)
     with project_files.hold_lock(run.path / store.LOCK, LOCK_WAIT, f"Run {run.name} is being recorded"):
         run = store.read_run(run.path) or run  # another program may have changed it
         for leftover in run.path.glob(f"{store.STAGING_PREFIX}*"):
@@ -306,7 +311,6 @@ def record_run(
         stage = run.path / f"{store.STAGING_PREFIX}{os.getpid()}"
         stage.mkdir(exist_ok=True)
         try:
-            observed = observed or observe_activity(engine, project)
             gathered = gather_evidence(engine, project, run, stage, budget or CopyBudget.default(stage), observed=observed)
             _keep_longer_logs(run.path, stage)
             if earlier := _find_previous_recorded_run(project, run):

@@ -380,10 +380,12 @@ def has_all_votes(run: Run) -> bool:
 
 
 @contextlib.contextmanager
-def warn_on_failure(what: str) -> Iterator[None]:
-    """Print a note if the block fails, and continue: no command fails because its run cannot be recorded."""
+def warn_on_failure(what: str, *, unless: type[VotesyncError] | tuple[()] = ()) -> Iterator[None]:
+    """Print a note if the block fails, and continue. An error of the class `unless` is raised."""
     try:
         yield
+    except unless:
+        raise
     except VotesyncError as error:
         print_note(f"{what}: {error.message}")
     except OSError as error:

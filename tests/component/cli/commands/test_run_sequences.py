@@ -1,6 +1,7 @@
 """The laws of `tests/support/run_sequences.py`, for a project without our conventions whose services are in memory."""
 
 import fcntl
+import re
 import shutil
 import time
 from dataclasses import replace
@@ -130,40 +131,32 @@ def set_free_space(monkeypatch, free):
     monkeypatch.setattr(shutil, "disk_usage", lambda _: disk)
 
 
-@pytest.mark.parametrize(
-    ("sizes", "note", "spare_copies"),
-    [
-        pytest.param(
-            {"free": 3, "older_copy": 0},
-            "no copy of output.txt is kept: It has",
-            0,
-            id="the copy would take a third of the free space",
-        ),
-        pytest.param({"free": 1000, "older_copy": 250}, "may take only 0 more", 0, id="an older copy takes a quarter already"),
-        pytest.param({"free": 50, "older_copy": 0}, "Restarted", 1, id="the copy takes 2 percent"),
-    ],
-)
-def test_the_copy_leaves_room_on_the_disk(sequence, monkeypatch, sizes, note, spare_copies):
-    """`restart` makes a spare copy of the file, which the node may empty, if all copies fit into a quarter of the free space.
-
-    No older copy is deleted to make room.
-    The `sizes` are multiples of the file's size.
-    """
+@pytest.mark.parametrize("words", [("restart", "node0"), ("start", "node0"), ("up",)], ids=lambda words: words[0])
+def test_nothing_starts_without_room_for_a_copy_of_the_file(sequence, monkeypatch, words):
+    sequence.mode = "w"
     sequence.play("up")
-    kept = sequence.directory / ".votesync" / "kept"
-    kept.mkdir(exist_ok=True)
-    (kept / "output-old.txt").write_bytes(sizes["older_copy"] * sequence.file.read_bytes())
-    set_free_space(monkeypatch, sizes["free"] * sequence.file.stat().st_size)
-    assert note in sequence.cli("restart", "node0")
-    assert len(list(kept.glob("spare-*"))) == spare_copies
-    assert (kept / "output-old.txt").exists()
+    if words[0] != "restart":
+        sequence.cli("stop", "node0")
+    old = sequence.file.read_bytes()
+    set_free_space(monkeypatch, len(old) - 1)
+    assert f"needs {len(old):,} free bytes" in sequence.cli(*words, code=4)
+    assert sequence.file.read_bytes() == old
+
+
+def test_down_keeps_services_whose_logs_do_not_fit_on_the_disk(sequence, monkeypatch):
+    sequence.play("up")
+    set_free_space(monkeypatch, 0)
+    needed = re.search(r"recording them needs ([\d,]+) free bytes", sequence.cli("down", code=4))[1]
+    assert "node0" in sequence.cli("ps")
+    set_free_space(monkeypatch, int(needed.replace(",", "")))
+    assert "Not recorded: the log" not in sequence.cli("down")
 
 
 def test_the_copy_of_an_emptied_file_stays_on_a_disk_with_little_room(sequence, monkeypatch):
     sequence.mode = "w"
     sequence.play("up")
     old = sequence.file.read_bytes()
-    set_free_space(monkeypatch, 50 * len(old))
+    set_free_space(monkeypatch, len(old))
     sequence.cli("restart", "node0")
     assert old in sequence.read_copies().values()
 

@@ -530,11 +530,11 @@ def test_a_copy_is_as_private_as_the_file(lab, group, mode, kept):
     assert file_copies.keep_file(lab).stat().st_mode & 0o777 == kept
 
 
-def test_all_copies_together_stay_within_the_limit_of_a_run(lab, monkeypatch):
-    set_disk(monkeypatch, 100, 12)
+def test_a_copy_is_made_if_it_fits(lab, monkeypatch):
+    set_disk(monkeypatch, 100, 3)
     assert file_copies.keep_file(lab).read_text() == "abc"
-    lab.output.write_text("x")
-    with pytest.raises(EnvironmentFault, match="may take only 0 more"):
+    lab.output.write_text("wxyz")
+    with pytest.raises(EnvironmentFault, match="needs 4 free bytes"):
         file_copies.keep_file(lab)
 
 
