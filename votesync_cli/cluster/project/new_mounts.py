@@ -26,6 +26,13 @@ from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.progress import print_warning
 
+# From linux/posix_acl.h and linux/posix_acl_xattr.h
+_ACCESS_LISTS = "system.posix_acl_access", "system.posix_acl_default"
+_VERSION = struct.pack("<I", 2)
+_ENTRY = struct.Struct("<HHI")  # tag, rights, id
+_OWNER, _USER, _GROUP, _MASK, _OTHERS = 0x01, 0x02, 0x04, 0x10, 0x20
+_NO_ID = 0xFFFFFFFF
+
 
 def create_mount(project: ComposeProject, service: Service, source: Path) -> None:
     """Create the missing source of a service's mount, with the permissions that the umask allows. Raises: EnvironmentFault."""
@@ -66,7 +73,7 @@ def _writes_through(service: Service, source: Path) -> bool:
 
 def _allow_users(project: ComposeProject, source: Path, uids: set[int]) -> None:
     try:
-        _set_access_list(source, uids)
+        _extend_access_lists(source, uids)
     except OSError:  # the file system has no access control lists
         log_suppressed_error()
         uid, gid = invoking_user()
@@ -76,10 +83,10 @@ def _allow_users(project: ComposeProject, source: Path, uids: set[int]) -> None:
         )
 
 
-def _set_access_list(path: Path, uids: set[int]) -> None:
+def _extend_access_lists(path: Path, uids: set[int]) -> None:
     """Give these users all that the owner may do with a file or a directory, and with the directory's future content.
 
-    This replaces its access control list; see acl(5). On macOS and Windows, any user of a container can use a mount anyway.
+    Everybody else keeps what they may do; see acl(5). On macOS and Windows, any user of a container can use a mount anyway.
 
     Raises: OSError.
     """
@@ -87,9 +94,15 @@ def _set_access_list(path: Path, uids: set[int]) -> None:
         return
     status = os.stat(path)
     owner, group, others = (status.st_mode >> shift & 7 for shift in (6, 3, 0))
-    users = [(0x02, owner, uid) for uid in sorted({*uids, status.st_uid})]  # the owner too, for the files of the others
-    entries = [(0x01, owner, 0), *users, (0x04, group, 0), (0x10, owner | group, 0), (0x20, others, 0)]  # linux/posix_acl.h
-    value = struct.pack("<I", 2) + b"".join(struct.pack("<HHI", *entry) for entry in entries)
-    os.setxattr(path, "system.posix_acl_access", value)
-    if os.path.isdir(path):
-        os.setxattr(path, "system.posix_acl_default", value)
+    existing = os.listxattr(path)
+    for name in _ACCESS_LISTS if os.path.isdir(path) else _ACCESS_LISTS[:1]:
+        entries = {(_OWNER, _NO_ID): owner, (_GROUP, _NO_ID): group, (_OTHERS, _NO_ID): others}
+        if name in existing:
+            entries = {(tag, who): rights for tag, rights, who in _ENTRY.iter_unpack(os.getxattr(path, name)[len(_VERSION) :])}
+        # The mask limits all but the owner and the others. It is about to be widened, so those entries take over its limit.
+        mask = entries.pop((_MASK, _NO_ID), entries[_GROUP, _NO_ID])
+        entries = {key: rights if key[0] in {_OWNER, _OTHERS} else rights & mask for key, rights in entries.items()}
+        entries |= {(_USER, uid): owner for uid in {*uids, status.st_uid}}  # the owner too, for the files of the others
+        entries[_MASK, _NO_ID] = owner | mask
+        packed = (_ENTRY.pack(tag, rights, who) for (tag, who), rights in sorted(entries.items()))
+        os.setxattr(path, name, _VERSION + b"".join(packed))

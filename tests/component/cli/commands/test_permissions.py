@@ -3,6 +3,7 @@
 import errno
 import os
 import shutil
+import struct
 import subprocess
 import sys
 
@@ -153,6 +154,18 @@ def test_only_the_user_of_the_nodes_can_write_through_a_new_mount(tmp_path, moun
     declare_file(tmp_path, mount)  # and the build fails
     give_access_to_new_mount(declare_file(tmp_path, mount), lambda _: 4321)
     assert [can_append(uid, tmp_path / "data") for uid in (NOBODY, 4321, NOBODY)] == [False, True, False]
+
+
+@needs_root
+@needs_access_lists
+def test_a_new_mount_keeps_what_it_inherits_from_a_default_access_list(tmp_path):
+    partner, group = 5001, 5000
+    os.chown(tmp_path, -1, group)
+    tmp_path.chmod(0o2755)
+    entries = [(1, 7, 0), (2, 7, partner), (4, 0, 0), (16, 7, 0), (32, 0, 0)]  # the owning group may do nothing
+    os.setxattr(tmp_path, "system.posix_acl_default", b"\2\0\0\0" + b"".join(struct.pack("<HHI", *each) for each in entries))
+    give_access_to_new_mount(declare_file(tmp_path, "data"), lambda _: 4321)
+    assert [can_append(uid, tmp_path / "data") for uid in (group, 4321, partner, group)] == [False, True, True, False]
 
 
 def test_a_directory_of_the_users_keeps_its_permissions(tmp_path):
