@@ -39,7 +39,9 @@ def open_node(
     if log.base.index and not config.has_copy:
         raise ConfigError("FILE", "shared", "copies, since this journal is compacted and could not repair a shared file")
     marker_dir = config.marker_dir
-    claim_file(storage, marker_dir, file.path, config.node, journal.is_fresh, journal.identity, journal.mark_as_replacement)
+    is_alone = config.peers.keys() == {config.node}
+    on_replace = journal.mark_as_replacement
+    claim_file(storage, marker_dir, file.path, config.node, journal.is_fresh, journal.identity, on_replace, is_alone)
     synced = max(log.base.index, min(journal.synced_hint, log.decided))
     copied = None
     if config.has_copy:

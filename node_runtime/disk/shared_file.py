@@ -390,7 +390,14 @@ class PrefixCheck:
 
 
 def claim_file(
-    storage: Storage, marker_dir: str, path: str, node: int, is_fresh: bool, identity: bytes, on_replace: Callable[[], None]
+    storage: Storage,
+    marker_dir: str,
+    path: str,
+    node: int,
+    is_fresh: bool,
+    identity: bytes,
+    on_replace: Callable[[], None],
+    began_alone: bool = False,
 ) -> None:
     """Write this node's marker file, which contains its journal's identity. Reject a file of another cluster.
 
@@ -404,8 +411,9 @@ def claim_file(
     with disk_errors(marker_dir):
         make_dir(storage, marker_dir)
         marker_names = [entry for entry in storage.listdir(marker_dir) if entry.startswith("node_") and "." not in entry]
-        if name in marker_names:
-            old_marker = _read_marker(storage, f"{marker_dir}/{name}")
+        # If the cluster began with this node alone, any marker shows that it has had a journal. It would begin a second log.
+        if name in marker_names or (marker_names and is_fresh and began_alone):
+            old_marker = _read_marker(storage, f"{marker_dir}/{name}") if name in marker_names else b""
             if old_marker == REPLACED_MARKER and is_fresh:
                 on_replace()
                 storage.close(create_durably(storage, marker_dir, name, marker))

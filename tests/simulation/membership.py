@@ -52,7 +52,7 @@ def lose_a_disk_unnoticed(world: World, node: SimNode) -> None:
     """Lose a member's disk and its journal's marker file, so that the node starts as if the cluster were new.
 
     All others must know its journal, or they could not tell the new one from an initial member that is late (invariant 84).
-    The only first member would be a majority by itself, and begin a new cluster (docs/reference/limits.md).
+    The only first member refuses to start then (docs/reference/limits.md).
     """
     voters = world.truth.voters(world, len(world.truth.rounds))
     others = [world.nodes[node_id] for node_id in voters if node_id != node.id]

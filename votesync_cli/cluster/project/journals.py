@@ -7,10 +7,8 @@ import time
 from collections.abc import Collection, Mapping
 from pathlib import Path
 
-from node_runtime.errors import ConfigError
 from node_runtime.file_system import file_size, identify_path
 from node_runtime.output_lock import has_other_writer, is_locked
-from node_runtime.protocol.config import parse_peers
 from node_runtime.protocol.layout import LINKS_HOST_FILE, MARKER_DIR
 from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.project.moves import list_entries
@@ -49,22 +47,7 @@ def find_lost_journals(project: ComposeProject) -> tuple[int, ...]:
     if not project.node_kind.is_built_in and file_size(project.output) and not _has_custom_cluster(project):
         return tuple(node.id for node in project.nodes)
     marked = _marked_nodes(project)
-    is_marked = {node.id: f"node_{node.id}" in marked or may_begin_second_log(project, node) for node in project.nodes}
-    return tuple(node.id for node in project.nodes if is_fresh(node) and is_marked[node.id])
-
-
-def may_begin_second_log(project: ComposeProject, node: Service) -> bool:
-    """Return whether the only first member of a grown cluster has lost both its journal and its marker file.
-
-    It would take itself for a new cluster of one. That other nodes have journals shows that it has had one.
-    """
-    if not project.node_kind.is_built_in or not is_fresh(node):
-        return False
-    is_first_member = False
-    with suppress_and_log(ConfigError):  # the node itself refuses an invalid list
-        is_first_member = parse_peers("PEERS", node.environment.get("PEERS", "")).keys() == {node.id}
-    has_marker = os.path.lexists(find_markers_dir(project) / f"node_{node.id}")
-    return is_first_member and not has_marker and not all(map(is_fresh, project.nodes))
+    return tuple(node.id for node in project.nodes if is_fresh(node) and f"node_{node.id}" in marked)
 
 
 def _has_custom_cluster(project: ComposeProject) -> bool:

@@ -157,6 +157,7 @@ def take(
     fresh: bool,
     cluster: str = "c1",
     replace: Callable[[], None] | None = None,
+    began_alone: bool = False,
 ) -> None:
     claim_file(
         bench.mount(),
@@ -166,7 +167,16 @@ def take(
         fresh,
         identity,
         replace or (lambda: None),
+        began_alone,
     )
+
+
+def test_the_only_first_member_of_a_grown_cluster_does_not_begin_a_second_log(bench):
+    SharedFile.open(bench.mount(), bench.root)
+    take(bench, 1, b"b" * 16, fresh=True)
+    with pytest.raises(SharedFileError, match="is gone"):
+        take(bench, 0, b"a" * 16, fresh=True, began_alone=True)
+    take(bench, 0, b"a" * 16, fresh=False, began_alone=True)  # it has lost only its marker
 
 
 def test_invariant_28_a_node_without_its_journal_is_rejected(bench):
