@@ -22,9 +22,14 @@ _MARGIN_BYTES = 256 * 1024  # an edit moves the lines after it
 _MAX_QUOTED_CHARACTERS = 100
 
 
+def list_kept_files(project: ComposeProject) -> list[Path]:
+    """Return the kept files beside the shared file and beside its copies."""
+    return sorted(path for folder in ("", "node_*/") for path in project.shared_dir.glob(f"{folder}{KEPT_PREFIX}*"))
+
+
 def describe_kept_files(project: ComposeProject, *, is_brief: bool = False) -> Notice | None:
     """Return a note on the kept files, if any, in one line if it `is_brief`. They do not show that the file is right now."""
-    paths = sorted(path for folder in ("", "node_*/") for path in project.shared_dir.glob(f"{folder}{KEPT_PREFIX}*"))
+    paths = list_kept_files(project)
     if not paths:
         return None
     lines = _find_other_lines(paths, project.output)

@@ -25,6 +25,7 @@ from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.compose.hand_written import list_common_data_dirs
 from votesync_cli.cluster.project.emptying import copy_and_empty, refill_file
 from votesync_cli.cluster.project.file_set import list_with_companions
+from votesync_cli.cluster.project.kept_files import list_kept_files
 from votesync_cli.cluster.project.moves import can_move, is_kept_name, is_on_same_mount, list_entries, move_path
 from votesync_cli.cluster.project.other_mounts import list_other_mounts
 from votesync_cli.cluster.project.project_files import (
@@ -211,6 +212,7 @@ def _require_cluster_path(project: ComposeProject, path: Path) -> None:
     roots = [project.state_dir, *_list_declared_files(project)]
     if project.nodes:
         roots += [*journals.find_outputs(project), project.shared_dir / HISTORY_DIR, journals.find_markers_dir(project)]
+        roots += list_kept_files(project)
         roots += [service.data_dir for service in project.services if service.data_dir is not None]
         roots += list_common_data_dirs(project).values()
     # A link counts by where it is and by where it leads, because only one of the two may be named in the file.
@@ -330,6 +332,8 @@ def _list_moves(project: ComposeProject, stamp: str) -> Iterator[Move]:
         # Hand-written nodes may need the empty file of their project.
         if file_size(output) or not project.node_kind.is_hand_written or _needs_new_empty_file(project, output):
             yield output, output.with_name(f"output-{stamp}.txt")
+    for kept in list_kept_files(project) if project.node_kind.is_built_in else ():
+        yield kept, old / "-".join(kept.relative_to(project.shared_dir).parts)
     history = project.shared_dir / HISTORY_DIR
     old_history = project.shared_dir / f"{HISTORY_DIR}-{stamp}"
     entries = sorted(history.glob("*"))

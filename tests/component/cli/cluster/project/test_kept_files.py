@@ -4,6 +4,7 @@ import pytest
 
 from tests.support.projects import generated
 from tests.support.stopped_cluster import file_with
+from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.kept_files import describe_kept_files
 
 FILE = file_with(20_000)
@@ -80,3 +81,11 @@ def test_a_terminal_gets_one_line_and_nobody_is_told_that_the_file_is_repaired(t
     (project.shared_dir / f"output-kept-{name}.txt").write_bytes(kept)
     assert str(describe_kept_files(project, is_brief=True)) == line
     assert "repaired" not in str(describe_kept_files(project))
+
+
+def test_a_fresh_start_moves_kept_files_aside_with_their_log(tmp_path):
+    describe(tmp_path, PART)
+    project = generated(tmp_path)
+    removal.start_fresh(project, removal.plan_fresh_start(project))
+    assert describe_kept_files(project) is None
+    assert [path.read_bytes() for path in project.state_dir.rglob("output-kept-*")] == [PART]
