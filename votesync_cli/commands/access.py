@@ -49,7 +49,7 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
         if here:  # for `votesync.open()`
             project.require_protocol()
         is_open = bool(project.exposed_services) and not engine.is_loopback_only and not here
-        services = engine.observe(project)
+        services = engine.observe_with_ports(project)
         nodes = dict(list_access_addresses(project, services, host, is_open=is_open))
         if not services:
             diagnosis = diagnose_project(engine, project, observed=services)

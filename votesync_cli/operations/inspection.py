@@ -48,7 +48,7 @@ def list_services(global_options: GlobalOptions) -> ServiceList:
     project = read_project_or_empty(global_options)
     with open_engine(global_options, project, only_reads=True) as engine:
         others = () if project.services else list_other_containers(engine, project)
-        observed = engine.observe(project)
+        observed = engine.observe_with_ports(project)
     declared = {service.name: service.has_declared_id for service in (*project.services, *project.switched_off)}
     unnumbered = [each.service for each in observed if not declared.get(each.service, not project.has_assumed_roles)]
     return ServiceList(project.name, engine.name, observed, project.other_services, others, unnumbered)

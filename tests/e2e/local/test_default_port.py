@@ -7,6 +7,8 @@ import pytest
 from tests.e2e.workspace import Workspace
 from tests.support.waiting import LIMIT, until
 from votesync_cli.cluster.engines import node_status, open_ports
+from votesync_cli.cluster.engines.context import open_project
+from votesync_cli.global_options import GlobalOptions
 
 NODE = """\
 import os, socket, threading
@@ -88,6 +90,8 @@ def test_a_port_that_was_only_found_is_shown_and_gets_no_request(tmp_path):
         assert workspace.rows("status")[0]["healthy"]
         port = until(lambda: (workspace.directory / "port").read_text("ascii").strip(), "the node names its port")
         assert workspace.rows("ps")[0]["client_address"] == f"127.0.0.1:{port}"
+        with open_project(GlobalOptions(file=workspace.directory / "compose.yml")) as (engine, project):
+            assert engine.observe(project)[0].is_address_assumed  # a plain listing, as `wait` repeats it, reads no sockets
         assert f"it has no PORT, and it listens on {port}" in workspace.cli("send", "--timeout", "1", "hello", code=1).stderr
         assert not (workspace.directory / "requests").exists()
     finally:

@@ -200,6 +200,7 @@ def parse_container_state(
     *,
     reachable: bool,
     compose_hashes: Iterable[str],
+    finds_ports: bool = False,
 ) -> ServiceState | None:
     """Convert the result of `inspect` to a `ServiceState`. Return None for a container that is not one of votesync's.
 
@@ -220,7 +221,9 @@ def parse_container_state(
     if not config_hash and service is not None:
         config_hash = _translate_compose_hash(service, str(container_labels.get(labels.COMPOSE_HASH, "")), compose_hashes)
     status = str(state.get("Status", ""))
-    port, is_assumed = _find_client_port(project, inspected, service, int(service_id)) if role == "node" else ("", False)
+    port, is_assumed = (
+        _find_client_port(project, inspected, service, int(service_id), finds_ports) if role == "node" else ("", False)
+    )
     has_other_files = False
     is_misplaced = service is not None and _was_created_elsewhere(project, inspected)
     if service is not None:
@@ -315,7 +318,7 @@ def _health_status(state: Mapping[str, Any]) -> str:
 
 
 def _find_client_port(
-    project: ComposeProject, inspected: Mapping[str, Any], service: Service | None, node: int
+    project: ComposeProject, inspected: Mapping[str, Any], service: Service | None, node: int, finds_ports: bool
 ) -> tuple[str, bool]:
     """Return the port on which a node accepts clients, or "" if it has none, and whether that port is only assumed."""
     given = container_environment(inspected).get("PORT")
@@ -324,7 +327,7 @@ def _find_client_port(
         return port, not given
     if not project.node_kind.is_hand_written or declares_port(service):
         return port, False
-    ports = read_container_ports(inspected, service)
+    ports = read_container_ports(inspected, service) if finds_ports else None
     if ports is None:
         return port, all(str(published.target) != port for published in service.ports)
     is_in_use = port in map(str, ports.select("tcp"))  # it may be the PORT of its image, or of an earlier file

@@ -39,6 +39,7 @@ from votesync_cli.cluster.engines.log_files import lines_from_chunks, read_logs
 from votesync_cli.cluster.project.project_files import file_error
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import VotesyncError
+from votesync_cli.progress import print_warning
 
 QUEUE_LINES = 10_000  # lines read but not consumed yet; with more, the readers wait
 _CHECK_INTERVAL = 0.5  # seconds between two checks which containers run
@@ -51,6 +52,7 @@ _FRAME_HEADER = struct.Struct(">II")  # a byte for stdout or stderr and three ze
 _BY_TIME = attrgetter("ts")
 _FIRST_TAIL = 1000  # lines from the end at which the search for a time begins
 _MAX_TAIL = 5_000_000  # more lines than a log keeps by default
+_TAIL_TIMEOUT = 1.0  # seconds for the last line; a busy engine that takes longer only loses the shortcut
 _RECENT_LINES = 20_000  # how many lines of a stream are remembered to detect duplicates
 
 
@@ -173,16 +175,43 @@ def read_log_since(api: APIClient, source: LogSource, since: float | None) -> It
     """Yield the lines of a container from a time on. Raises: EnvironmentFault.
 
     With `since` alone, the engine decodes the whole log to skip most of it. With `tail`, it first counts lines from the end,
-    which is ten times as fast. Whether they reach back far enough is checked after the stream has begun, as the log may grow.
+    which is ten times as fast. But it does so only in an intact log, and it ends a damaged one early without an error.
     """
+    newest = _find_newest_time(api, source) if since else None
+    if not since or newest is None:
+        yield from read_log(api, source, since=since)
+        return
+    reached = since
+    for line in _read_end_since(api, source, since):
+        reached = max(reached, line.ts)
+        yield line
+    if reached < newest:
+        print_warning(f"Docker's log of {source.service} is damaged, so its newest lines are missing.")
+
+
+def read_last_lines(api: APIClient, source: LogSource, count: int) -> list[LogLine]:
+    """Return the last lines of a container. Raises: EnvironmentFault."""
+    tail = "all" if _find_newest_time(api, source) is None else count
+    return list(deque(read_log(api, source, tail=tail), count))
+
+
+def _find_newest_time(api: APIClient, source: LogSource) -> float | None:
+    """Return the time of the last line, or None if `tail` does not work. It never ends once the log's file was emptied."""
+    with suppress_and_log(VotesyncError):
+        return max((line.ts for line in read_log(api, source, tail=1, timeout=_TAIL_TIMEOUT)), default=None)
+    return None
+
+
+def _read_end_since(api: APIClient, source: LogSource, since: float) -> Iterator[LogLine]:
+    """Whether the lines reach back far enough is checked after the stream has begun, as the log may grow."""
 
     def find_time(count: int | str) -> float:
         with contextlib.closing(read_log(api, source, tail=count)) as lines:
             return next((line.ts for line in lines), math.inf)
 
-    count = _FIRST_TAIL if since and find_time("all") < since else _MAX_TAIL
+    count = _FIRST_TAIL if find_time("all") < since else _MAX_TAIL
     later_count, later_time = 0, math.inf
-    while since and count < _MAX_TAIL:
+    while count < _MAX_TAIL:
         first_time = find_time(count)
         if first_time < since:
             with contextlib.closing(read_log(api, source, since=since, tail=count)) as lines:
@@ -223,12 +252,11 @@ def _read_until_closed(chunks: Iterable[bytes]) -> Iterator[bytes]:
         yield from chunks
 
 
-def request_log(api: APIClient, container: str, *, may_idle: bool = False, **options: Any) -> Response:
+def request_log(api: APIClient, container: str, *, may_idle: bool = False, timeout: float = 0, **options: Any) -> Response:
     """Return the response with a container's log, unread. One that `may_idle` has no timeout. Raises: what the SDK raises."""
     url = f"{api.base_url}/v{api.api_version}/containers/{container}/logs"
-    response = api.get(
-        url, params={"stdout": 1, "stderr": 1, **options}, stream=True, timeout=None if may_idle else api.timeout
-    )
+    patience = timeout or api.timeout
+    response = api.get(url, params={"stdout": 1, "stderr": 1, **options}, stream=True, timeout=None if may_idle else patience)
     _check_status(response)
     return response
 

@@ -225,6 +225,17 @@ class LocalEngine(Engine, Processes):
         with ThreadPoolExecutor(len(names) or 1) as pool:  # each node may take a while to say whether it is healthy
             return list(pool.map(lambda name: _observe_service(project, lifecycle, name), names))
 
+    def observe_with_ports(self, project: ComposeProject) -> Sequence[ServiceState]:
+        return [self._find_address(project, state) for state in self.observe(project)]
+
+    def _find_address(self, project: ComposeProject, state: ServiceState) -> ServiceState:
+        """A node that has no PORT in the compose file need not use the one that it was given."""
+        ports = self.read_open_ports(project, project.service(state.service)) if state.is_address_assumed else None
+        if ports is None:
+            return state
+        port = find_client_port(ports)
+        return dataclasses.replace(state, client_address=f"{LOOPBACK}:{port}" if port else None, is_address_assumed=False)
+
     def read_creation(self, project: ComposeProject, name: str) -> Creation | None:
         record = self._load_lifecycle(project).state.records.get(name)
         return None if record is None else Creation(record.command, record.environment)
@@ -447,7 +458,8 @@ def _observe_service(project: ComposeProject, lifecycle: Lifecycle, name: str) -
     if current.state == "running" and record.start_period is not None and can_be_asked:
         health = _query_health(record)
     pid = current.main.pid if current.main else None
-    port, is_assumed = _find_client_port(project, record, pid) if record.role == "node" else (None, False)
+    port = int(record.environment["PORT"]) if record.role == "node" else None
+    is_assumed = any(node.name == name and "PORT" not in node.environment and not node.runs_votesync for node in project.nodes)
     has_lost_port = pid is None and port is not None and find_copy_on_port(lifecycle.state, port) is not None
     return ServiceState(
         service=name,
@@ -467,19 +479,6 @@ def _observe_service(project: ComposeProject, lifecycle: Lifecycle, name: str) -
         log_offset=lifecycle.read_log_offset(name),
         ended_at=lifecycle.find_exit_time(record) if current.state == "exited" else None,
     )
-
-
-def _find_client_port(project: ComposeProject, record: ServiceRecord, pid: int | None) -> tuple[int | None, bool]:
-    """Return the port on which a node accepts clients, and whether that port is only assumed.
-
-    A node that has no PORT in the compose file need not use the one that it was given.
-    """
-    port = int(record.environment["PORT"])
-    for node in project.nodes:
-        if node.name == record.service and "PORT" not in node.environment and not node.runs_votesync:
-            ports = read_process_ports(pid, node, record.environment)
-            return (port, True) if ports is None else (find_client_port(ports), False)
-    return port, False
 
 
 def _is_misplaced(project: ComposeProject, record: ServiceRecord) -> bool:

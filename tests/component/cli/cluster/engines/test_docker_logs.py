@@ -4,7 +4,7 @@ import queue
 import re
 import threading
 from datetime import UTC, datetime
-from itertools import chain
+from itertools import chain, takewhile
 
 import pytest
 from hypothesis import given
@@ -124,6 +124,7 @@ class Container:
             labels.SERVICE: name,
             labels.WORKING_DIR: str(directory),
         }
+        self.was_emptied = False
         fake.on("GET", f"/containers/{self.id}/json", self._inspect)
         fake.on("GET", f"/containers/{self.id}/logs", self._logs)
 
@@ -142,7 +143,10 @@ class Container:
         since = float(asked)
         last = re.search(r"tail=(\d+)", exchange.path)
         feed = queue.Queue()
-        for text in self.written[-int(last[1]) :] if last else self.written:
+        if last and self.was_emptied:
+            exchange.stream(iter(feed.get, None))
+            return
+        for text in takewhile(bool, self.written[-int(last[1]) :] if last else self.written):  # None is a damaged line
             if datetime.fromisoformat(text.partition(" ")[0]).timestamp() >= since:
                 feed.put(text)
         if "follow=1" in exchange.path:
@@ -212,6 +216,21 @@ def test_the_lines_since_a_time_are_complete_however_far_it_is_from_the_end(scen
     container.written = [f"{datetime.fromtimestamp(start + number, UTC).isoformat()} {number}\n" for number in range(5000)]
     lines = scene.fake.engine().logs(scene.project, scene.names, follow=False, since=start + first)
     assert [int(line.line) for line in lines] == list(range(first, 5000))
+
+
+def test_the_whole_log_is_read_if_the_engine_never_finds_its_end(scene, container):
+    """Once a log's file was emptied, the engine looks for the last lines at the old size (loggerutils/logfile.go)."""
+    container.written = [f"{stamp(1)} one\n", f"{stamp(2)} two\n"]
+    container.was_emptied = True
+    engine = scene.fake.engine()
+    assert [line.line for line in engine.logs(scene.project, scene.names, follow=False, since=1.0)] == ["one", "two"]
+    assert engine.last_lines(scene.project, scene.names[0], 1) == ["two"]
+
+
+def test_a_log_that_ends_at_a_damaged_line_is_reported(scene, container, capsys):
+    container.written = [f"{stamp(1)} one\n", None, f"{stamp(2)} two\n"]
+    assert [line.line for line in scene.fake.engine().logs(scene.project, scene.names, follow=False, since=1.0)] == ["one"]
+    assert "log of cluster_sync_1 is damaged" in capsys.readouterr().err
 
 
 def test_the_raw_log_is_read_completely_and_errors_are_reported(scene, container):
