@@ -1,10 +1,18 @@
-"""Parses JSON that may be truncated or come from another program, and selects attributes for `--json`. No I/O."""
+"""Parses JSON that may be truncated or come from another program, and selects attributes for `--json`."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator
-from typing import Any
+from functools import partial
+from typing import Any, BinaryIO
+
+MAX_LINE_BYTES = 16 * 1024 * 1024
+
+
+def read_limited_lines(stream: BinaryIO) -> Iterator[bytes]:
+    """Return the lines of a file. An overlong one, such as the zeros that a power cut leaves, comes in pieces."""
+    return iter(partial(stream.readline, MAX_LINE_BYTES), b"")
 
 
 def parse_json_object(text: str | bytes) -> dict[str, Any]:

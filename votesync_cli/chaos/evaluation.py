@@ -26,6 +26,7 @@ from votesync_cli.evidence.reading.following import read_file_stamp
 from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Leader, LogReader, Start, Timeout
 from votesync_cli.evidence.votelog.recording import clock_offset
 from votesync_cli.evidence.votelog.wording import describe_event
+from votesync_cli.jsonlines import read_limited_lines
 from votesync_cli.verify.verdict import Report, Status
 
 STOP_GRACE_S = 10.0  # for a client to exit before it is killed
@@ -50,9 +51,9 @@ class ClientTraffic:
         local_zero = int(time.time() * 1e6) - now_mono()
         for path in sorted(self.directory.glob("[!.]*.jsonl")):
             with path.open("rb") as stream:
-                shift = _clock_shift(next(read_events(stream), {}), local_zero)
+                shift = _clock_shift(next(read_events(read_limited_lines(stream)), {}), local_zero)
                 stream.seek(self.offsets.get(path, 0))
-                for event in read_events(stream):
+                for event in read_events(read_limited_lines(stream)):
                     if event.get("event") == "begin":
                         shift = _clock_shift(event, local_zero)
                     if shift:

@@ -287,13 +287,15 @@ def _report_crash(error: Exception) -> int:
         cause = cause.__cause__ or cause.__context__
     if isinstance(error, OSError) and (fault := _explain_os_error(error)):
         return print_error(fault)
-    with tempfile.NamedTemporaryFile(
-        "w", prefix="votesync-crash-", suffix=".txt", delete=False, encoding="utf-8"
-    ) as crash_file:
-        traceback.print_exception(error, file=crash_file)
     what = "".join(traceback.format_exception_only(error)).strip()
-    sys.stderr.write(f"votesync: internal error: {what}\nPlease report it and attach {crash_file.name}.\n")
-    return 1
+    sys.stderr.write(f"votesync: internal error: {what}\n")
+    try:
+        with tempfile.NamedTemporaryFile("w", prefix="votesync-crash-", suffix=".txt", delete=False, encoding="utf-8") as file:
+            traceback.print_exception(error, file=file)
+        sys.stderr.write(f"Please report it and attach {file.name}.\n")
+    except OSError:  # no temporary directory can be written
+        traceback.print_exception(error)
+    return EnvironmentFault.exit_code  # 1 would mean FAIL
 
 
 def _explain_os_error(error: OSError) -> EnvironmentFault | None:

@@ -29,6 +29,7 @@ from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.reading.missing_file import describe_rollback
 from votesync_cli.evidence.reading.watching import RunWatch
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.jsonlines import read_limited_lines
 from votesync_cli.operations.write_obstacle import find_write_obstacle
 from votesync_cli.progress import is_showing_steps, print_note, print_progress, report_activity
 from votesync_cli.result import CommandResult, plural
@@ -127,7 +128,8 @@ def _count_resent_messages(client: Service) -> int:
         return 0
     history = replace(LoadConfig.from_env(client.environment), shared_dir=str(client.shared_dir)).history
     resent: set[int] = set()
-    with suppress_and_log(FileNotFoundError), history.open("rb") as lines:
+    with suppress_and_log(FileNotFoundError), history.open("rb") as stream:
+        lines = read_limited_lines(stream)
         for event in read_events(line for line in lines if b'"begin"' in line or b'"resend"' in line):
             match event:
                 case {"event": "begin"}:

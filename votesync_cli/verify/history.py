@@ -23,7 +23,7 @@ import msgspec
 from node_runtime.protocol.config import HISTORY_VERSION
 from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli.errors import check_format
-from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.jsonlines import MAX_LINE_BYTES, parse_json_object, read_limited_lines
 from votesync_cli.verify.verdict import Place
 
 NEVER = 2**63 - 1  # no acknowledgement
@@ -402,9 +402,9 @@ class Histories:
         self._line = 0
         self._is_trimmed = False
         with path.open("rb") as stream:
-            for line in stream:
+            for line in read_limited_lines(stream):
                 measured -= len(line)
-                self._line += 1
+                self._line += len(line) < MAX_LINE_BYTES  # a line counts with its last piece
                 try:
                     self._add_event(_decode(line), measured < 0)
                 except (msgspec.DecodeError, UnicodeError, RecursionError):
@@ -417,7 +417,7 @@ class Histories:
         is_same_message = False
         for name in self.files:
             with Path(name).open("rb") as stream:
-                for number, line in enumerate(stream, 1):
+                for number, line in enumerate(read_limited_lines(stream), 1):
                     event = parse_event(line) if b"%d" % seq in line else {}
                     if (event.get("session"), event.get("seq")) != (session.decode(), seq):
                         continue
@@ -543,7 +543,7 @@ def read_histories(paths: Iterable[Path], measured: Mapping[Path, int] | None = 
 def _read_start(path: Path) -> tuple[float, int]:
     """Return the Unix time and the sequence number at which a history begins; 0 for what is unknown."""
     with path.open("rb") as stream:
-        event = parse_event(stream.readline())
+        event = parse_event(stream.readline(MAX_LINE_BYTES))
     ts = _read_ts(event)
     if not isfinite(ts):
         ts = 0.0

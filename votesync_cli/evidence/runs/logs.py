@@ -20,6 +20,7 @@ from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.events import LogReader, Start
 from votesync_cli.evidence.votelog.sampling import find_start_of_last_rounds
+from votesync_cli.jsonlines import MAX_LINE_BYTES, read_limited_lines
 
 _TEXT_BYTES = 256 * 1024
 
@@ -28,14 +29,14 @@ def read_file_lines(*paths: Path) -> Iterator[bytes]:
     """Yield the lines of files, one file after the other. Raises: OSError."""
     for path in paths:
         with path.open("rb") as stream:
-            yield from stream
+            yield from read_limited_lines(stream)
 
 
 def read_file_texts(path: Path) -> Iterator[bytes]:
     """Yield a file in texts of many whole lines, which is much faster to search than single lines. Raises: OSError."""
     with path.open("rb") as stream:
         while text := stream.read(_TEXT_BYTES):
-            yield text + stream.readline()
+            yield text + stream.readline(MAX_LINE_BYTES)
 
 
 def start_of_last_rounds(engine: Engine, project: ComposeProject, rounds: int) -> float:

@@ -15,6 +15,7 @@ from typing import Any
 from node_runtime.client.history import read_events
 from node_runtime.protocol.blocks import native_block
 from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.jsonlines import read_limited_lines
 
 LastSeq = Callable[[str], int]  # the number of a session's last message in the recovered log
 
@@ -30,7 +31,9 @@ def find_sent_lines(history: Path, lines: set[bytes]) -> set[bytes]:
     sent = set()
     for path in history.glob("*.jsonl"):
         with path.open("rb") as stream:
-            for event in read_events(line for line in stream if b'"invoke"' in line and _find_time(line) in times):
+            for event in read_events(
+                line for line in read_limited_lines(stream) if b'"invoke"' in line and _find_time(line) in times
+            ):
                 match event:
                     case {"event": "invoke", "session": str(session), "time": int(time), "text": str(text)}:
                         with suppress_and_log(UnicodeEncodeError):  # no node accepts such a text
@@ -46,7 +49,7 @@ def count_lost_acks(history: Path, last_seq: LastSeq) -> dict[Path, int]:
     counts = {}
     for path in sorted(history.glob("*.jsonl")):
         with path.open("rb") as stream:
-            events = read_events(line for line in stream if b'"ok"' in line)
+            events = read_events(line for line in read_limited_lines(stream) if b'"ok"' in line)
             lost = {(event["session"], event["seq"]) for event in events if _is_lost_ack(event, last_seq)}
         if lost:
             counts[path] = len(lost)
@@ -60,7 +63,7 @@ def write_without_lost_acks(source: Path, target: Path, last_seq: LastSeq) -> No
     """
     affected = set()
     with source.open("rb") as lines, target.open("wb") as output:
-        for line in lines:
+        for line in read_limited_lines(lines):
             event = next(read_events([line]), {})
             if _is_lost_ack(event, last_seq):
                 affected.add(event["session"])

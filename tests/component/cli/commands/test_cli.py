@@ -110,7 +110,7 @@ def test_an_internal_error_saves_its_traceback_to_a_file(tmp_path):
         "m.list_services = lambda common: 1 / 0;"
         "from votesync_cli.commands.app import main; main()"
     )
-    done = python("-c", program, code=1, cwd=tmp_path, env={"TMPDIR": str(tmp_path)})
+    done = python("-c", program, code=4, cwd=tmp_path, env={"TMPDIR": str(tmp_path)})
     assert "ZeroDivisionError" in done.stderr
     (kept,) = tmp_path.glob("votesync-crash-*.txt")
     assert "Traceback" in kept.read_text()

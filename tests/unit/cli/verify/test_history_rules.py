@@ -1,5 +1,7 @@
 """`no-loss`, `no-duplicate`, `no-invention`, `real-time`: the right rule detects each damage (promises 1, 2, 3 and 5)."""
 
+import tracemalloc
+
 import pytest
 
 from tests.support.verify_builders import (
@@ -18,6 +20,7 @@ from tests.support.verify_builders import (
     write_histories,
     write_history,
 )
+from votesync_cli.jsonlines import MAX_LINE_BYTES
 from votesync_cli.verify.history import NEVER, read_histories
 from votesync_cli.verify.verdict import Status
 
@@ -28,6 +31,18 @@ BLOCK = blocks((1, "1", 1029, "20"))
 @pytest.mark.parametrize("rounds", [ROUNDS, [[(0, "a", 5 + n, f'täxt "{n}" \\ {n}')] for n in range(300)]])
 def test_a_good_run_passes(tmp_path, rounds):
     assert history_rules_passed(verdicts(tmp_path, file_of(rounds), write_histories(tmp_path, rounds)))
+
+
+def test_an_overlong_line_of_a_history_is_skipped_without_being_held_in_memory(tmp_path):
+    histories = write_histories(tmp_path, ROUNDS)
+    with (tmp_path / "zeros.jsonl").open("wb") as file:
+        file.truncate(8 * MAX_LINE_BYTES)
+    tracemalloc.start()
+    try:
+        assert history_rules_passed(verdicts(tmp_path, file_of(ROUNDS), [*histories, tmp_path / "zeros.jsonl"]))
+        assert tracemalloc.get_traced_memory()[1] < 6 * MAX_LINE_BYTES
+    finally:
+        tracemalloc.stop()
 
 
 def test_without_histories_the_rules_name_the_missing_evidence(tmp_path):
