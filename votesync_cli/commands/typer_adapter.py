@@ -294,6 +294,7 @@ def _report_crash(error: Exception) -> int:
             traceback.print_exception(error, file=file)
         sys.stderr.write(f"Please report it and attach {file.name}.\n")
     except OSError:  # no temporary directory can be written
+        log_suppressed_error()
         traceback.print_exception(error)
     return EnvironmentFault.exit_code  # 1 would mean FAIL
 
