@@ -244,7 +244,7 @@ def _rows(path: Path) -> list[str]:
 
 WAYS = (
     Way("votesync, `append`", _cluster, _append, _entries),
-    Way("votesync, `LogHandler`", _cluster, lambda at: _logged(votesync.LogHandler(at)), _entries),
+    Way("votesync, `LogHandler(timeout=0)`", _cluster, lambda at: _logged(votesync.LogHandler(at, timeout=0)), _entries),
     Way("`flock`, append", _file, _locked(synced=False), _text),
     Way("`flock`, append, `fdatasync`", _file, _locked(synced=True), _text),
     Way("`QueueListener`", _queue, lambda at: _logged(QueueHandler(at.queue)), lambda at: _text(at.path), _Listener.finish),

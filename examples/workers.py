@@ -12,7 +12,7 @@ def work(worker: int) -> None:
     """Serve some requests."""
     for request in range(100):
         logging.info("worker %d served request %d", worker, request)
-    logging.shutdown()
+    logging.shutdown()  # `os._exit` would drop the records that an outage has left in the queue
 
 
 logging.info("the master forks its workers")

@@ -30,11 +30,11 @@ def resolve_module_name(name: str) -> str:
     return name
 
 
-def _is_hidden() -> bool:
+def _is_hidden(path: list[str] | None = None) -> bool:
     """Return whether the name `node_runtime` leads to another package than the installed one."""
     if _OTHER_NAME in sys.modules:
         return True
-    spec = sys.modules[_PACKAGE].__spec__ if _PACKAGE in sys.modules else PathFinder.find_spec(_PACKAGE)
+    spec = sys.modules[_PACKAGE].__spec__ if _PACKAGE in sys.modules else PathFinder.find_spec(_PACKAGE, path)
     if spec is None or spec.origin in (None, _INIT_FILE):
         return False
     return os.path.exists(_INIT_FILE) and os.path.realpath(spec.origin) != os.path.realpath(_INIT_FILE)
@@ -69,4 +69,11 @@ class _Finder:
         return spec
 
 
-sys.meta_path.insert(0, _Finder())
+def add_finder_if_hidden(directory: str | None = None) -> None:
+    """Add the finder if the installed package is hidden now, or will be once `directory` is on the module search path."""
+    if _FINDER not in sys.meta_path and _is_hidden(None if directory is None else [directory]):
+        sys.meta_path.insert(0, _FINDER)
+
+
+_FINDER = _Finder()
+add_finder_if_hidden()

@@ -1,4 +1,4 @@
-"""What `post` returns: a future for threads, and a task for asyncio. Both note when the program has seen their result."""
+"""What `post` returns: a future for threads, and one for asyncio. Both note when the program has seen their result."""
 
 from __future__ import annotations
 
@@ -19,12 +19,16 @@ GetEntries = Callable[[Append], list[Entry]]  # returns the entries of a finishe
 
 
 def call_in_loop(loop: asyncio.AbstractEventLoop, callback: Callable[[], object]) -> None:
-    """Call `callback` at once if this thread runs `loop`, or else when the loop runs next. A closed loop never calls it."""
-    if asyncio._get_running_loop() is loop:
-        callback()
-        return
-    with contextlib.suppress(RuntimeError):  # the loop is closed
-        loop.call_soon_threadsafe(callback)
+    """Call `callback` at once, unless another thread runs `loop`. Then that thread calls it."""
+    try:
+        is_here = asyncio.get_running_loop() is loop
+    except RuntimeError:  # this thread runs none
+        is_here = False
+    with contextlib.suppress(RuntimeError):  # the loop is closed, so it cannot run the callbacks of a future
+        if is_here or not loop.is_running():
+            callback()
+        else:
+            loop.call_soon_threadsafe(callback)
 
 
 class PostFuture(Future[Entry]):
@@ -68,112 +72,48 @@ class PostFuture(Future[Entry]):
         self._posts.note_done(self._call)
 
 
-class PostTask(asyncio.Task[Entry]):
-    """The task of `AsyncLog.post`. Cancelling it leaves the message queued, so nothing but the program may cancel it.
-
-    It is not among `asyncio.all_tasks()`, which the end of `asyncio.run` cancels, and it outlives a task that awaits it.
-    """
+class AsyncPostFuture(asyncio.Future[Entry]):
+    """The future of `AsyncLog.post`. Cancelling it leaves the message queued, so it outlives a task that awaits it."""
 
     def __init__(self, call: Append, posts: Posts, get_entries: GetEntries) -> None:
+        super().__init__()
         self._call = call
         self._posts = posts
-        self._get_entries = get_entries
-        self._has_ended = asyncio.Event()
-        super().__init__(_wait_for_entry(self._has_ended, call, get_entries))
-        asyncio._unregister_task(self)  # documented in "Extending asyncio"
-        self._log_destroy_pending = False  # `Posts` reports what a closed loop leaves unfinished
-        call.on_done = lambda _: self._settle()
-        self.add_done_callback(_silence_asyncio)
+        call.on_done = lambda _: self._settle(get_entries)
 
     def __await__(self) -> Generator[Any, None, Entry]:
         if not self.done():
-            yield from _wait_without_cancelling(self)
+            yield from asyncio.wait([self]).__await__()
         try:
             return self.result()
         finally:
             del self  # as in `PostFuture.result`
 
-    def done(self) -> bool:
-        return super().done() or self._has_ended_after_its_loop()
-
     def result(self) -> Entry:
         self.exception()
         try:
-            return self._get_entries(self._call)[0] if self._has_ended_after_its_loop() else super().result()
+            return super().result()
         finally:
             del self  # as in `PostFuture.result`
 
     def exception(self) -> BaseException | None:
-        error = self._find_error() if self._has_ended_after_its_loop() else super().exception()
+        error = super().exception()
         self._posts.note_told(self._call)
         return error
 
-    def _has_ended_after_its_loop(self) -> bool:
-        """Return whether the call has an outcome that the task cannot take over, because its event loop is closed."""
-        return self._call.is_done and not super().done() and self.get_loop().is_closed()
-
-    def _find_error(self) -> Exception | None:
-        try:
-            self._get_entries(self._call)
-        except Exception as error:  # noqa: BLE001 - the task passes it on
-            return drop_frames(error)
-        return None
-
-    def _settle(self) -> None:
-        call_in_loop(self.get_loop(), self._has_ended.set)
+    def _settle(self, get_entries: GetEntries) -> None:
+        call_in_loop(self.get_loop(), partial(self._set_outcome, get_entries))
         self._posts.note_done(self._call)
 
-
-class PostTasks:
-    """The unfinished tasks of one log. One ordinary task stands for them, for programs that wait for `asyncio.all_tasks()`."""
-
-    def __init__(self) -> None:
-        self.unfinished: set[PostTask] = set()
-        self._waiter: asyncio.Task[None] | None = None
-
-    def add(self, task: PostTask) -> None:
-        """Keep a task until it is done."""
-        self.unfinished.add(task)
-        task.add_done_callback(self.unfinished.discard)
-        if self._waiter is None or self._waiter.done():
-            self._waiter = asyncio.Task(self._wait_for_tasks())
-            self._waiter._log_destroy_pending = False  # type: ignore[attr-defined]  # as for a `PostTask`
-
-    async def wait(self) -> None:
-        """Wait for the tasks that exist now. Unless others are added meanwhile, no task is left afterwards."""
-        if self.unfinished:
-            await asyncio.wait(self.unfinished)
-        if not self.unfinished and (waiter := self._waiter) is not None and not waiter.done():
-            self._waiter = None
-            waiter.cancel()
-            await asyncio.wait([waiter])
-
-    async def _wait_for_tasks(self) -> None:
-        while self.unfinished:
-            await asyncio.wait(self.unfinished)
-
-
-async def _wait_for_entry(has_ended: asyncio.Event, call: Append, get_entries: GetEntries) -> Entry:
-    await has_ended.wait()
-    return get_entries(call)[0]
-
-
-def _wait_without_cancelling(task: PostTask) -> Generator[Any, None, None]:
-    """Wait until a task is done. Unlike `asyncio.shield`, this does not look at its error, which would count as reported."""
-    ended = task.get_loop().create_future()
-
-    def wake(_: object) -> None:
-        if not ended.done():
-            ended.set_result(None)
-
-    task.add_done_callback(wake)
-    try:
-        yield from ended.__await__()
-    finally:
-        task.remove_done_callback(wake)
-
-
-def _silence_asyncio(task: asyncio.Task[Entry]) -> None:
-    """Keep asyncio from logging a traceback for each error that is never retrieved: `Posts` reports them in one line."""
-    if not task.cancelled():
-        asyncio.Task.exception(task)
+    def _set_outcome(self, get_entries: GetEntries) -> None:
+        if self.cancelled():
+            return
+        try:
+            entry = get_entries(self._call)[0]
+        except Exception as error:  # noqa: BLE001 - the future passes it on
+            try:
+                self.set_exception(drop_frames(error))
+            finally:
+                super().exception()  # or else asyncio logs each error that is never retrieved; `Posts` counts them in one line
+        else:
+            self.set_result(entry)

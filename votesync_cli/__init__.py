@@ -19,7 +19,7 @@ The modules beside the folders are the words that all of them use: `errors`, `re
 
 from __future__ import annotations
 
-import votesync.own_runtime  # noqa: F401 - it has to be in place before any module imports `node_runtime`
+from votesync.own_runtime import add_finder_if_hidden  # before any module imports `node_runtime`
 
 TYPE_CHECKING = False  # not from `typing`: Ctrl-C during that import would come before `__main__` can handle it
 if TYPE_CHECKING:
@@ -34,6 +34,7 @@ def __getattr__(name: str) -> Any:
     """Import `Cluster` on first use, so that `votesync --help` stays fast."""
     if name != "Cluster":
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    add_finder_if_hidden()  # the program may have changed `sys.path` since it imported this package
     from votesync_cli.lab.cluster import Cluster
 
     return Cluster

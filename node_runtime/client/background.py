@@ -10,10 +10,11 @@ import contextlib
 import encodings.ascii
 import encodings.idna  # noqa: F401 - a name lookup would import it in a thread
 import logging
+import os
 import queue
 import sys
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Generic, TypeVar
 
 from node_runtime.client.stored_errors import drop_frames
@@ -25,6 +26,24 @@ T = TypeVar("T")
 EXIT_TIMEOUT_S = 8.0
 IDLE_S = 1.0  # a thread without work ends after this long
 JOB_POLL_S = 0.01  # how often a driver checks whether a `Job` is done
+
+_busy_threads: list[tuple[int, int]] = []  # the process and the thread: a forked process uses its parent's thread ids again
+
+
+@contextlib.contextmanager
+def mark_thread_as_busy() -> Iterator[None]:
+    """Note that messages depend on this thread. A finalizer or signal handler that logs in it must not wait for its record."""
+    key = (os.getpid(), threading.get_ident())
+    _busy_threads.append(key)
+    try:
+        yield
+    finally:
+        _busy_threads.remove(key)
+
+
+def is_thread_busy() -> bool:
+    """Return whether the caller runs inside `mark_thread_as_busy`."""
+    return (os.getpid(), threading.get_ident()) in _busy_threads
 
 
 def start_thread(target: Callable[[], None]) -> bool:
@@ -69,7 +88,8 @@ class Job(Generic[T]):
 
     def _run(self) -> None:
         try:
-            self.result = self._function()
+            with mark_thread_as_busy():
+                self.result = self._function()
         except Exception as error:  # noqa: BLE001 - the owner of the job handles it
             self.error = drop_frames(error)
         self.is_done = True
@@ -81,7 +101,8 @@ class Worker:
     `start` waits for no lock, so a signal handler may call it even if it has interrupted another `start`.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, start_thread: Callable[[Callable[[], None]], bool] = start_thread) -> None:
+        self._start_thread = start_thread
         # Not a lock: after a KeyboardInterrupt, `start` has to know whether it was the one that made the claim.
         self._claim: dict[str, object] = {}
 
@@ -96,7 +117,8 @@ class Worker:
         token = object()
         is_started = False
         try:
-            is_started = not self._take(token) or start_thread(lambda: self.run(work, has_work, token))
+            with mark_thread_as_busy():
+                is_started = not self._take(token) or self._start_thread(lambda: self.run(work, has_work, token))
         finally:
             if not is_started:
                 self._release(token)

@@ -20,6 +20,7 @@ class Call:
     session = ""  # set when the call begins
     error: Exception | None = None
     on_done: Callable[[Call], object] | None = None
+    wake_caller: Callable[[], object] | None = None  # called after `on_done`
 
     def __init__(self, deadline: float = math.inf) -> None:
         self.deadline = deadline
@@ -32,6 +33,8 @@ class Call:
         self.is_done = True
         if self.on_done is not None:
             self.on_done(self)
+        if self.wake_caller is not None:
+            self.wake_caller()
 
     def advance_times_to(self, time: int) -> None:
         """Raise the messages' times to at least `time`. A node needs an extra round whenever a session's times go back."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import math
 import os
@@ -58,14 +59,10 @@ def wait(readers: Sequence[int], writers: Sequence[int], seconds: float) -> bool
         return True
 
 
-def try_pause() -> bool:
-    """Let other threads run for a moment. Return False in gevent's hub, where signal handlers run, and which must not wait."""
-    refusal = getattr(sys.modules.get("gevent.exceptions"), "BlockingSwitchOutError", ())
-    try:
-        wait((), (), 0.001)
-    except refusal:
-        return False
-    return True
+def ignore_hub_refusal() -> contextlib.AbstractContextManager[None]:
+    """Return a context that ends at the first wait if this is gevent's hub. Signal handlers run there, and must not wait."""
+    errors = sys.modules.get("gevent.exceptions")
+    return contextlib.nullcontext() if errors is None else contextlib.suppress(errors.BlockingSwitchOutError)
 
 
 class _Tls:

@@ -56,6 +56,10 @@ class LogSettings:
         self.search_at = math.inf
         self.search_pause = FIRST_SEARCH_S
 
+    def copy_without_name(self) -> LogSettings:
+        """Return the settings for a second writer beside this one."""
+        return LogSettings(self.locator, None, self.keeps_history)
+
     def create_session(self, writer: int) -> Session:
         """Return a new session for the writer with this identity."""
         last_seq = None if self.session else 0  # a name that the program chose may have been used before
@@ -174,6 +178,13 @@ class Writer:
         """Return why a call is not answered yet."""
         return self._find_obstacle().text
 
+    def warn_of_waiting_records(self) -> None:
+        """Say why log records wait, unless the latest warning has given the same reason. Any thread may call this."""
+        obstacle = self._find_obstacle()
+        if obstacle.code != self._reported_obstacle:
+            self._reported_obstacle = obstacle.code
+            self.log_records.append((logging.WARNING, f"log records wait for the cluster: {obstacle.text}."))
+
     def _find_obstacle(self) -> Obstacle:
         if self.search_error is not None and self._locator.cached_location is None:
             return Obstacle("not_found", str(self.search_error).removesuffix("."))
@@ -244,6 +255,7 @@ class Writer:
         session = self.session
         if session.acked != self._flushed_acks:
             self._flushed_acks = session.acked
+            self._reported_obstacle = ""
             if self._history is not None:
                 self._history.flush()  # before the program sees the acknowledgement, because it may end at once
         while self._running:
@@ -409,20 +421,14 @@ class Writer:
     def _needs_node(self) -> bool:
         return bool(self.session.pending) or any(call.messages for call in self._waiting)
 
-    def _warn_of_waiting_records(self) -> None:
-        """Say why log records wait, unless the latest warning has given the same reason."""
-        # Other calls have a deadline, at which their caller hears of the delay.
-        has_log_records = not self._deadlines and any(type(call) is Append for call in (*self._running, *self._waiting))
-        obstacle = self._find_obstacle()
-        if has_log_records and obstacle.code != self._reported_obstacle:
-            self._reported_obstacle = obstacle.code
-            self.log_records.append((logging.WARNING, f"log records wait for the cluster: {obstacle.text}."))
-
     def _end_search(self, error: Exception | None, now: float) -> None:
         settings = self._settings
         has_found_cluster = error is None and not self.session.name  # so no node was asked yet
-        if settings.search_pause >= MAX_SEARCH_S / 2 and not has_found_cluster:  # a short outage needs no warning
-            self._warn_of_waiting_records()
+        # Other calls have a deadline, at which their caller hears of the delay.
+        has_log_records = not self._deadlines and any(type(call) is Append for call in (*self._running, *self._waiting))
+        is_long_outage = settings.search_pause >= MAX_SEARCH_S / 2 and not has_found_cluster
+        if has_log_records and is_long_outage:
+            self.warn_of_waiting_records()
         settings.search_pause = min(2 * settings.search_pause, MAX_SEARCH_S)
         settings.search_at = math.inf if self.session.is_ready else now + settings.search_pause
         if error is not None:
@@ -498,6 +504,9 @@ def prune_histories(directory: Path, pattern: str, *, in_use_s: float = IN_USE_S
             if size > MAX_HISTORY_BYTES and (unix_time() - status.st_mtime >= in_use_s or _is_finished(path, status.st_size)):
                 path.unlink()
                 size -= status.st_size
+                lock = NameLock()  # a worker that was killed, or has ended with `os._exit`, has left its lock file
+                lock.acquire(path.with_suffix(".lock"))
+                lock.release()
 
 
 def _is_finished(path: Path, size: int) -> bool:

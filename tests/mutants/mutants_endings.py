@@ -9,7 +9,7 @@ WRITTEN = f"{BEHAVIORS}::test_invariant_118_pending_posts_are_written_and_have_t
 COUNTED = f"{BEHAVIORS}::test_invariant_118_a_failed_post_is_reported_unless_the_program_has_its_error"
 WITHDRAWN = f"{BEHAVIORS}::test_an_append_that_ends_before_it_was_sent_is_never_written"
 ENDINGS = "tests/component/node/client/test_log_endings.py::test_invariant_118_all_messages_are_written"
-SIGNALS = "tests/component/node/client/test_log_signals.py"
+WAITS = "tests/component/node/client/test_log_handler_waits.py"
 READ_MACHINE = "tests/unit/node/client/test_read_machine.py"
 
 MUTANTS = (
@@ -46,44 +46,28 @@ MUTANTS = (
         (f"{ENDINGS}[async post-return]",),
     ),
     Mutant(
-        "a forked child ends without the hooks",
-        "118",
-        "../votesync/exit_hooks.py",
-        "        if os.getpid() != self._main_pid and not isinstance(os._exit, _ExitAfterHooks):\n",
-        "        if False:\n",
-        (f"{ENDINGS}[record-thread in fork]",),
-    ),
-    Mutant(
-        "a forked child is covered only from its first message",
-        "118",
-        "../votesync/exit_hooks.py",
-        "        if self._logs:\n",
-        "        if False:\n",
-        (f"{ENDINGS}[post-exit of a call in fork]",),
-    ),
-    Mutant(
-        "SIGTERM does not wait for log records",
+        "a forked worker ends without the hooks",
         "118",
         "../votesync/blocking.py",
-        "            exit_hooks.defer_signals()\n",
+        "        exit_hooks.watch_worker_process()\n",
         "",
-        (f"{SIGNALS}::test_invariant_118_without_a_cluster_sigterm_ends_a_program_after_one_line[records]",),
+        (f"{ENDINGS}[post-fork]",),
     ),
     Mutant(
-        "a handler that sends its signal again drops the records",
+        "a handler returns before its record is acknowledged",
         "118",
-        "../votesync/stop_signals.py",
-        "            self._wrap_functions()\n",
+        "../votesync/log_handler.py",
+        "        self.run_until(record, monotonic() + timeout)\n",
         "",
-        (f"{SIGNALS}::test_invariant_118_a_program_that_signals_itself_writes_its_messages_and_does_not_run_on",),
+        (f"{WAITS}::test_invariant_118_no_ending_loses_a_record_whose_call_has_returned[SIGKILL]",),
     ),
     Mutant(
-        "the end of the event loop cancels a post that is written",
+        "a signal handler does not wait for its record",
         "118",
-        "../votesync/posts.py",
-        "        asyncio._unregister_task(self)",
-        "        pass",
-        ("tests/component/node/client/test_log_outcomes.py::test_a_post_that_is_written_while_its_loop_ends_has_its_entry",),
+        "../votesync/log_handler.py",
+        "if not self._timeout or not queue.is_interrupted or queue.is_late:",
+        "if True:",
+        (f"{WAITS}::test_a_signal_handler_that_interrupts_a_step_waits_for_its_record_too",),
     ),
     Mutant(
         "a cancelled append is sent later",

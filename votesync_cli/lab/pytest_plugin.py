@@ -21,6 +21,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+from votesync.own_runtime import add_finder_if_hidden
+
 if TYPE_CHECKING:
     from votesync_cli.lab.cluster import Cluster
     from votesync_cli.verify.verdict import Report
@@ -42,6 +44,7 @@ _CHECK_ERRORS = Exception, pytest.fail.Exception
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Add `--votesync-node`, so that the same tests can run against different nodes."""
+    add_finder_if_hidden(".")  # pytest is about to put the project on the module search path, and to import its conftest.py
     group = parser.getgroup("votesync")
     group.addoption("--votesync-node", metavar="COMMAND", help='test clusters of this node: "python my_node.py"')
 
@@ -65,7 +68,7 @@ def votesync(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster
 
     pytest supplies the fixtures `request` and `tmp_path`. The directory of the cluster is below `tmp_path`.
     """
-    from votesync_cli.lab.cluster import Cluster
+    from votesync_cli import Cluster
 
     options = _marker_options(request.node)
     options.pop("verify", None)

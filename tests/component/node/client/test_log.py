@@ -238,7 +238,7 @@ def test_tests_that_run_side_by_side_write_one_log(cluster):
     assert len({session for session, _ in entries}) == len({text.split()[0] for _, text in entries}) == 2
 
 
-def test_a_handler_never_blocks_and_says_what_it_dropped(tmp_path):
+def test_a_handler_does_not_block_through_an_outage_and_says_what_it_dropped(tmp_path):
     with Cluster(1, directory=tmp_path / "one") as cluster:
         handler = votesync.LogHandler(cluster.directory, capacity=10)
         logger = logging.Logger("program")

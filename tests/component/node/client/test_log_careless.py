@@ -68,7 +68,7 @@ def test_a_logger_whose_name_only_begins_with_votesync_is_written(cluster):
 
 def test_a_handler_without_a_cluster_says_so_once(tmp_path, capsys, monkeypatch):
     monkeypatch.setattr(background, "EXIT_TIMEOUT_S", 0.05)
-    handler = votesync.LogHandler(tmp_path / "nowhere")
+    handler = votesync.LogHandler(tmp_path / "nowhere", timeout=0)
     logger_with(handler).warning("lost")
     handler.flush()
     handler.close()

@@ -98,7 +98,7 @@ os.wait()
 async def test_invariant_120_log_records_wait_for_the_new_token(authority, access):
     async with guarded(authority) as node:
         write_access(access, node, authority, token="old")
-        handler = votesync.LogHandler(access)
+        handler = votesync.LogHandler(access, timeout=0)
         handler.handle(logging.makeLogRecord({"msg": "before"}))
         await eventually(lambda: node.refused)
         write_access(access, node, authority)

@@ -1,4 +1,4 @@
-"""However a program ends, each post and log record is written, or one line on stderr counts it."""
+"""At every ordinary exit, each post and queued log record is written, or one line on stderr counts it."""
 
 import subprocess
 import sys
@@ -50,7 +50,7 @@ def work(then):
     "record": """
 logger = logging.Logger("program")
 def work(then):
-    logger.addHandler(votesync.LogHandler(WHERE))
+    logger.addHandler(votesync.LogHandler(WHERE, timeout=0))
     for text in TEXTS:
         logger.warning(text)
     then()
@@ -68,17 +68,15 @@ ENDINGS = {
     "threading.Thread(target=work, args=[done.set], daemon=True).start()\ndone.wait()",
     "atexit": "atexit.register(work, int)",
     "atexit after the hooks": "atexit.register(work, int)\nvotesync.Log",
+    "atexit in own fork": "atexit.register(lambda: child or work(int))\nvotesync.Log\nchild = os.fork()\n"
+    "if child:\n    os.waitpid(child, 0)",
     "fork": "multiprocessing.get_context('fork').Process(target=work, args=[int]).start()",
     "thread in fork": "multiprocessing.get_context('fork').Process(target=work_after_main).start()",
     "thread in forkserver": "child = multiprocessing.get_context('forkserver').Process(target=work_after_main)\n"
     "child.start()\nchild.join()",
     "thread in spawn": "multiprocessing.get_context('spawn').Process(target=work_after_main).start()",
     "process pool": "with futures.ProcessPoolExecutor(1) as pool:\n    pool.submit(work, int)",
-    "own fork": "child = os.fork()\nif not child:\n    work(lambda: os._exit(0))\nos.waitpid(child, 0)",
-    "exit of a call in fork": "log = votesync.open(WHERE)\nchild = os.fork()\n"
-    "if not child:\n    os._exit(work(int) or 0)\nos.waitpid(child, 0)",
-    "forking server": "server = socketserver.ForkingTCPServer(('127.0.0.1', 0), lambda *_: work(int))\n"
-    "with server, socket.create_connection(server.server_address):\n    server.handle_request()",
+    "own fork": "child = os.fork()\nif not child:\n    work(sys.exit)\nos.waitpid(child, 0)",
 }
 
 CASES = [(writer, ending) for writer in WRITERS for ending in ENDINGS]
@@ -93,7 +91,7 @@ def cluster(tmp_path_factory):
 def run(directory, definitions, main, where, timeout=LIMIT):
     """Run a program, and return votesync's lines on its stderr."""
     program = f"""
-import asyncio, atexit, logging, multiprocessing, os, signal, socket, socketserver, sys, threading, votesync
+import asyncio, atexit, logging, multiprocessing, os, signal, sys, threading, votesync
 from concurrent import futures
 signal.signal(signal.SIGINT, signal.default_int_handler)
 WHERE, TIMEOUT = {where!r}, {timeout}
@@ -162,5 +160,19 @@ def test_posts_in_a_loop_that_is_stopped_for_good_are_written(cluster, tmp_path)
     assert written_by(tmp_path, cluster) == list(range(COUNT))
 
 
-def test_os_exit_does_not_wait_in_a_process_that_was_not_forked(tmp_path):
-    assert run(tmp_path, WRITERS["post"], "work(lambda: os._exit(0))", f"127.0.0.1:{free_port()}") == []
+@pytest.mark.parametrize("writer", ["post", "async post", "record"])
+def test_sigterm_ends_a_program_at_once_although_messages_wait(tmp_path, writer):
+    main = "work(lambda: [signal.raise_signal(signal.SIGTERM), print('votesync: survived', file=sys.stderr)])"
+    assert run(tmp_path, WRITERS[writer], main, f"127.0.0.1:{free_port()}") == []
+
+
+def test_a_worker_that_joins_all_its_threads_ends_once_its_posts_are_written(cluster, tmp_path):
+    definitions = f"""{WRITERS["post"]}
+def join_threads():
+    for thread in threading.enumerate():
+        if thread is not threading.main_thread() and not thread.daemon:
+            thread.join()
+"""
+    main = "multiprocessing.get_context('fork').Process(target=work, args=[join_threads]).start()"
+    assert run(tmp_path, definitions, main, str(cluster.directory)) == []
+    assert written_by(tmp_path, cluster) == list(range(COUNT))

@@ -121,8 +121,8 @@ def use_uvloop(*arguments):
     pytest.importorskip("uvloop").run(use_async_log(*arguments))
 
 
-def use_handler(where, *_):
-    with contextlib.closing(votesync.LogHandler(where, capacity=2)) as handler:
+def use_handler(where, timeout, _):
+    with contextlib.closing(votesync.LogHandler(where, timeout=timeout, capacity=2)) as handler:
         for _ in range(3):
             handler.handle(logging.makeLogRecord({"msg": TEXT}))
 

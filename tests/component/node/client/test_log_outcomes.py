@@ -27,7 +27,7 @@ background.EXIT_TIMEOUT_S = 0.05
 where, ending = sys.argv[1:]
 logs = {way: votesync.open(where, timeout=None) for way in ("append", "append_all", "post")}
 async_logs = {f"async {way}": votesync.open_async(where, timeout=None) for way in logs}
-handler = votesync.LogHandler(where)
+handler = votesync.LogHandler(where, timeout=0)
 threads, tasks = [], []
 
 def note(way, get_result):
@@ -136,22 +136,18 @@ async def test_a_post_that_is_written_while_its_loop_ends_has_its_entry(loop_nam
     assert (task.cancelled(), task.result().text) == (False, "a")
 
 
-async def test_a_post_outlives_a_task_that_awaits_it_and_all_tasks_include_one_for_it():
+async def test_a_post_outlives_a_task_that_awaits_it():
     async with FakeNode() as node, votesync.open_async(str(node.address)) as log:
         await log.append("first")
         node.is_deciding = False
-        before = asyncio.all_tasks()
         post = log.post("second")
-        (waiter,) = asyncio.all_tasks() - before
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(0):
                 await post
         await eventually(lambda: node.queue)
         assert not post.done()
-        assert not waiter.done()
         node.decide()
-        await waiter
-        assert post.result().seq == 2
+        assert (await post).seq == 2
 
 
 @pytest.mark.parametrize("is_shared", [True, False], ids=["one log", "a log for each"])

@@ -90,21 +90,6 @@ os._exit(0)
     assert run(program) == ["logged", "posted"]
 
 
-def test_the_shutdown_signal_of_celery_writes_the_last_records(run):
-    program = """
-import os, sys, types
-receivers = []
-shutdown = types.SimpleNamespace(connect=lambda receiver, **_: receivers.append(receiver))
-sys.modules["celery.signals"] = types.SimpleNamespace(worker_process_shutdown=shutdown)
-logging.getLogger().addHandler(votesync.LogHandler())
-for number in range(200):
-    logging.warning(number)
-receivers[0](sender=None, pid=os.getpid(), exitcode=0)
-os._exit(0)
-"""
-    assert run(program) == [str(number) for number in range(200)]
-
-
 def test_what_comes_after_the_exit_hooks_is_written(run):
     program = """
 import atexit
@@ -121,7 +106,7 @@ def test_a_signal_handler_may_use_the_log_wherever_it_interrupts(run, cluster, o
     """The signal comes at the entry of every function of the library, once each."""
     program = f"""
 import signal, sys
-logging.getLogger().addHandler(votesync.LogHandler())
+logging.getLogger().addHandler(votesync.LogHandler(timeout=None))
 log = votesync.open()
 seen = set()
 def handle(*_):
@@ -172,7 +157,7 @@ for position in itertools.count():
 @pytest.mark.parametrize("where", ["an empty place", "a closed port"])
 def test_a_handler_does_not_wait_for_a_cluster_that_is_not_there(tmp_path, capsys, monkeypatch, where):
     monkeypatch.setattr(background, "EXIT_TIMEOUT_S", 2 * LIMIT)
-    handler = votesync.LogHandler(tmp_path / "nowhere" if where == "an empty place" else f"127.0.0.1:{free_port()}")
+    handler = votesync.LogHandler(tmp_path / "nowhere" if where == "an empty place" else f"127.0.0.1:{free_port()}", timeout=0)
     handler.handle(logging.makeLogRecord({"msg": "lost"}))
     began = time.monotonic()
     handler.close()
@@ -183,7 +168,7 @@ def test_a_handler_does_not_wait_for_a_cluster_that_is_not_there(tmp_path, capsy
 async def test_records_that_waited_when_their_handler_was_closed_are_written_with_the_next_one(monkeypatch, capsys):
     monkeypatch.setattr(background, "EXIT_TIMEOUT_S", 0.01)
     port = free_port()
-    handler = votesync.LogHandler(f"127.0.0.1:{port}")
+    handler = votesync.LogHandler(f"127.0.0.1:{port}", timeout=0)
     handler.handle(logging.makeLogRecord({"msg": "early"}))
     handler.close()
     async with FakeNode(port=port) as node:

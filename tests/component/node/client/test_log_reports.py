@@ -1,9 +1,8 @@
-"""A handler tells of dropped records while the program runs, and no loss is hidden under uvicorn or before `os._exit`."""
+"""A handler tells of dropped records while the program runs, and `close` hides no loss under uvicorn or before `os._exit`."""
 
 import logging
 import math
 import os
-import re
 import signal
 import socket
 import subprocess
@@ -14,13 +13,10 @@ import pytest
 
 import votesync
 from node_runtime.client import background
-from tests.support.cli import ROOT
 from tests.support.ports import free_port, listens
 from tests.support.waiting import LIMIT, until
 from votesync import log_handler
 from votesync_cli import Cluster
-
-GUIDE = (ROOT / "docs/reference/library-limits.md").read_text("utf-8")
 
 
 @pytest.fixture(scope="module")
@@ -51,7 +47,7 @@ def test_a_burst_beyond_the_capacity_is_written_whole(cluster, monkeypatch, plac
     monkeypatch.setattr(log_handler, "PATIENCE_S", LIMIT)
     log = votesync.open(cluster.directory)
     start = log.append("start")
-    handler = votesync.LogHandler(cluster.directory / place, capacity=10)
+    handler = votesync.LogHandler(cluster.directory / place, timeout=0, capacity=10)
     emit(handler, 200)
     handler.close()
     assert handler.dropped == 0
@@ -60,7 +56,7 @@ def test_a_burst_beyond_the_capacity_is_written_whole(cluster, monkeypatch, plac
 
 def test_a_full_queue_does_not_wait_for_nodes_that_refuse_connections(monkeypatch):
     monkeypatch.setattr(log_handler, "PATIENCE_S", math.inf)
-    handler = votesync.LogHandler(f"127.0.0.1:{free_port()}", capacity=10)
+    handler = votesync.LogHandler(f"127.0.0.1:{free_port()}", timeout=0, capacity=10)
     emit(handler, 200)
     assert handler.dropped == 190
     handler.close()
@@ -70,7 +66,7 @@ def test_a_full_queue_stops_waiting_for_a_node_that_never_answers(monkeypatch):
     monkeypatch.setattr(log_handler, "PATIENCE_S", 0.05)
     monkeypatch.setattr(background, "EXIT_TIMEOUT_S", 0.05)
     with socket.create_server(("127.0.0.1", 0)) as silent:
-        handler = votesync.LogHandler(f"127.0.0.1:{silent.getsockname()[1]}", capacity=10)
+        handler = votesync.LogHandler(f"127.0.0.1:{silent.getsockname()[1]}", timeout=0, capacity=10)
         emit(handler, 200)
         assert handler.dropped == 190
         handler.close()
@@ -79,7 +75,7 @@ def test_a_full_queue_stops_waiting_for_a_node_that_never_answers(monkeypatch):
 def test_invariant_118_the_first_drop_is_reported_with_its_cause_and_the_next_ones_are_not(drop_reports, monkeypatch, cluster):
     monkeypatch.setattr(log_handler, "DROP_REPORT_INTERVAL_S", LIMIT)
     link = cluster.directory.with_name("mistyped")
-    handler = votesync.LogHandler(link, capacity=2)
+    handler = votesync.LogHandler(link, timeout=0, capacity=2)
     emit(handler, 3)
     (line,) = until(drop_reports, "the report")
     assert line.startswith(f"votesync: dropped 1 log record so far: the queue is full: There is no {link}.")
@@ -93,7 +89,7 @@ def test_invariant_118_the_first_drop_is_reported_with_its_cause_and_the_next_on
 def test_invariant_118_the_last_drops_are_reported_although_no_record_follows(drop_reports, monkeypatch, cluster):
     monkeypatch.setattr(log_handler, "DROP_REPORT_INTERVAL_S", 0.2)
     link = cluster.directory.with_name("late")
-    handler = votesync.LogHandler(link, capacity=2)
+    handler = votesync.LogHandler(link, timeout=0, capacity=2)
     emit(handler, 3)
     until(drop_reports, "the first report")
     emit(handler, 9)
@@ -143,12 +139,17 @@ def environment_for(cluster, is_up):
 @pytest.mark.parametrize("is_up", [True, False])
 def test_invariant_118_a_program_under_uvicorn_writes_or_reports_everything(cluster, tmp_path, is_up):
     program = """
-import logging, votesync
+import contextlib, logging, votesync
 from starlette.applications import Starlette
 from starlette.responses import Response
 logging.getLogger().addHandler(votesync.LogHandler())
 log = votesync.open_async()
-app = Starlette()
+@contextlib.asynccontextmanager
+async def lifespan(app):
+    yield
+    await log.close()
+    logging.shutdown()
+app = Starlette(lifespan=lifespan)
 async def order(request):
     for _ in range(25):
         logging.warning("uvicorn record")
@@ -172,9 +173,8 @@ app.add_route("/", order)
 
 
 @pytest.mark.parametrize("is_up", [True, False])
-def test_invariant_118_the_recipe_for_os_exit_writes_or_reports_everything(cluster, is_up):
-    first, second = re.search(r"`os._exit` in the main process.*\| `(.*)` and `(.*)` first \|", GUIDE).groups()
-    program = f"""
+def test_invariant_118_closing_before_os_exit_writes_or_reports_everything(cluster, is_up):
+    program = """
 import logging, os, votesync
 logging.getLogger().addHandler(votesync.LogHandler())
 log = votesync.open()
@@ -182,8 +182,8 @@ for _ in range(25):
     logging.warning("exit record")
 log.post("exit post")
 try:
-    {first}
-    {second}
+    log.close()
+    logging.shutdown()
 finally:
     os._exit(0)
 """

@@ -14,7 +14,6 @@ from pathlib import Path
 import pytest
 
 import votesync
-from node_runtime.client.writer import WINDOW
 from tests.support.ports import free_port, listens
 from tests.support.waiting import LIMIT, until
 from votesync_cli import Cluster
@@ -23,8 +22,7 @@ pytestmark = pytest.mark.long
 
 BIN = Path(sys.executable).parent
 REQUESTS = 12
-RECORDS = 100  # of each request or task
-LAST_RECORDS = 2 * WINDOW  # more than a process can hand to a paused node
+RECORDS = 20  # of each request or task
 
 SITE = f"""
 import logging, sys, votesync
@@ -56,12 +54,7 @@ def view(request, number):
         connection.cursor().execute("SELECT 1")
     return HttpResponse("done")
 
-def last(request):
-    for record in range({LAST_RECORDS}):
-        logger.info("last %d", record)
-    return HttpResponse("done")
-
-urlpatterns = [path("<int:number>", view), path("last", last)]
+urlpatterns = [path("<int:number>", view)]
 
 from django.core.asgi import get_asgi_application
 from django.core.wsgi import get_wsgi_application
@@ -73,6 +66,7 @@ async def asgi(scope, receive, send):
     await receive()
     await send({{"type": "lifespan.startup.complete"}})
     await receive()
+    log.close()  # uvicorn ends by SIGTERM
     await send({{"type": "lifespan.shutdown.complete"}})
 
 logger.info("loaded")
@@ -152,19 +146,9 @@ def test_django_loses_nothing_in_a_web_server(cluster, new_texts, tmp_path, serv
         until(lambda: listens(port) or process.poll() is not None, "the server to listen")
         with ThreadPoolExecutor(4) as pool:
             assert set(pool.map(get, range(REQUESTS))) == {b"done"}
-        cluster.pause("all")
-        try:
-            get("last")
-            if server.startswith("uwsgi"):  # it runs no exit hooks in a worker that is still in a request
-                until(lambda: "GET /last" in (tmp_path / "server.log").read_text(), "the end of the request")
-            process.terminate()
-            with contextlib.suppress(subprocess.TimeoutExpired):  # a server that does not wait for its records ends meanwhile
-                process.wait(1.5)
-        finally:
-            cluster.unpause("all")
-        process.wait(LIMIT)
+        if server.startswith("uwsgi"):  # it runs no exit hooks in a worker that is still in a request
+            until(lambda: (tmp_path / "server.log").read_text().count("GET /") == REQUESTS, "the end of the requests")
     texts = new_texts()
-    assert sum(text.startswith("last") for text in texts) == LAST_RECORDS
     assert_all_records(texts)
     assert texts.count("loaded") >= 2
     for call in ("append", "post"):
@@ -212,7 +196,8 @@ logger.addHandler(votesync.LogHandler())
 def job(number):
     for record in range({RECORDS}):
         logger.warning("record %d %d", number, record)
-    votesync.open().post("posted")
+    with votesync.open() as log:
+        log.post("posted")
 """)
     port = free_port()
     with subprocess.Popen(["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--save", ""], cwd=tmp_path) as server:
@@ -263,20 +248,3 @@ while not handled:
 """
     done = subprocess.run([sys.executable, "-c", program], cwd=cluster.directory, timeout=LIMIT, capture_output=True)
     assert (done.returncode, done.stderr, new_texts()) == (0, b"", ["from the hub"])
-
-
-def test_a_handler_that_sends_its_signal_again_loses_nothing_under_gevent(cluster, new_texts):
-    pytest.importorskip("gevent")
-    program = """
-from gevent import monkey; monkey.patch_all()
-import logging, os, signal, threading, votesync
-logging.getLogger().addHandler(votesync.LogHandler())
-def stop(*_):
-    logging.warning("from the hub")
-    os.kill(os.getpid(), signal.SIGTERM)
-signal.signal(signal.SIGALRM, stop)
-signal.setitimer(signal.ITIMER_REAL, 0.05)
-threading.Event().wait(1000)
-"""
-    done = subprocess.run([sys.executable, "-c", program], cwd=cluster.directory, timeout=LIMIT, capture_output=True)
-    assert (done.returncode, done.stderr, new_texts()) == (-signal.SIGTERM, b"", ["from the hub"])
