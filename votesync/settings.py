@@ -19,7 +19,7 @@ def resolve_history(history: HistoryOption) -> bool | Path:
 
 
 def create_settings(where: Where, session: str | None, history: HistoryOption) -> LogSettings:
-    """Return the settings. A directory for the history replaces the project's, which addresses and access files do not tell.
+    """Return the settings. A directory for the history replaces the project's, which addresses do not tell.
 
     Raises: ValueError for an invalid session name.
     """

@@ -6,6 +6,7 @@ import asyncio
 import json
 import ssl
 from collections.abc import Mapping
+from pathlib import Path
 from typing import Any, NamedTuple
 
 from node_runtime.client.session import Session
@@ -89,11 +90,13 @@ class Access(NamedTuple):
         cluster: The name of the cluster.
         nodes: The id and the client address of each node.
         credentials: What a client needs to connect to these nodes.
+        history: The directory of the histories, if the file is from `access --here`.
     """
 
     cluster: str | None
     nodes: tuple[tuple[NodeId, Address], ...]
     credentials: Credentials
+    history: Path | None = None
 
 
 def direct_session(session: Session, access: Access) -> None:
@@ -133,4 +136,5 @@ def parse_access(fields: Mapping[str, Any]) -> Access:
     tls = client_context(fields["authority"]) if fields["authority"] else None
     tokens = (fields.get("token"), fields.get("read_token"))
     credentials = Credentials(tls, *tokens, fields.get("cluster_id"), fields.get("nodes_tell_id"))
-    return Access(str(fields["cluster"]), tuple(sorted(nodes.items())), credentials)
+    history = Path(fields["history"]) if fields.get("history") else None
+    return Access(str(fields["cluster"]), tuple(sorted(nodes.items())), credentials, history)

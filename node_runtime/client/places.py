@@ -123,8 +123,14 @@ def locate(where: Where = None) -> ClusterLocation:
     if not path.exists():
         raise NoClusterError(f"There is no {target}. Name a directory, a file of `votesync access`, or addresses as HOST:PORT.")
     if path.is_file() and path.suffix not in (".yml", ".yaml"):
-        return ClusterLocation(read_access(str(path)))
+        return locate_access(read_access(str(path)))
     return _read_local_engine_state(path) or _ask_cli(path)
+
+
+def locate_access(access: Access) -> ClusterLocation:
+    """Return the cluster of an access file. A copy of that file may be on another machine, or the project may have moved."""
+    is_here = access.history is not None and os.path.isdir(access.history.parent)
+    return ClusterLocation(access, history=access.history if is_here else None)
 
 
 def _read_local_engine_state(path: Path) -> ClusterLocation | None:
@@ -197,5 +203,4 @@ def _ask_cli(path: Path) -> ClusterLocation:
         _, _, reason = process.stderr.rpartition("votesync: ")  # progress lines may precede the error
         raise NoClusterError(" ".join(reason.split()) or f"no cluster in {path}") from None
     output = Path(fields["output"]) if fields.get("output") else None
-    history = Path(fields["history"]) if fields.get("history") else None
-    return ClusterLocation(access, output, history)
+    return ClusterLocation(access, output, access.history)

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Protocol
 
 from node_runtime.client.credentials import Access, Credentials, read_access
-from node_runtime.client.places import ClusterLocation, locate
+from node_runtime.client.places import ClusterLocation, locate, locate_access
 from node_runtime.client.queries import IdentityQuery
 from node_runtime.client.sockets import TunnelAddress, run_query
 from node_runtime.errors import NodeError
@@ -56,8 +56,8 @@ class Route(Protocol):
 
 def open_access_route(file: Path, node: str | None, job: SendJob, *, failover: bool) -> Route:
     """Return a route to the nodes of an access file, beginning with `node`. Raises: UsageError."""
-    location = ClusterLocation(load_access(file))
-    return _open_listed_route(str(file), location, lambda: ClusterLocation(read_access(str(file))), node, job, failover)
+    location = locate_access(load_access(file))
+    return _open_listed_route(str(file), location, lambda: locate_access(read_access(str(file))), node, job, failover)
 
 
 def open_named_route(where: str, node: str | None, job: SendJob, *, failover: bool) -> Route:

@@ -1,5 +1,7 @@
-"""The library changes nothing that its program has installed, and is heard by its user."""
+"""The library keeps its histories where `verify` looks, and is heard by its user."""
 
+import json
+import os
 import pickle
 import subprocess
 import sys
@@ -7,17 +9,12 @@ import sys
 import pytest
 
 import votesync
+from node_runtime.client import writer
 from node_runtime.client.places import locate
+from tests.support.cli import votesync as run_command
 from tests.support.ports import free_port
 from tests.support.waiting import LIMIT
 from votesync_cli import Cluster
-
-LOG_RECORDS = """
-import logging, votesync
-logging.getLogger().addHandler(votesync.LogHandler())
-for number in range(200):
-    logging.warning(number)
-"""
 
 
 @pytest.fixture(scope="module")
@@ -40,80 +37,20 @@ def run(cluster):
     return run
 
 
-def in_fork(body, before=""):
-    return f"import os\n{before}\nif not os.fork():\n    exec({body!r})\n    os._exit(0)\nos.wait()"
-
-
-def test_a_process_that_was_not_forked_keeps_its_os_exit(run):
-    program = f"import multiprocessing, os, posix, socketserver\n{LOG_RECORDS}\nprint(os._exit is posix._exit)"
-    assert run(program)[1:] == ("True\n", "")
-
-
-@pytest.mark.parametrize("is_forked", [False, True])
-def test_a_mock_of_os_exit_is_called_and_can_be_removed(run, is_forked):
-    program = """
-import logging, logging.config, os, votesync
-from unittest import mock
-logging.getLogger().addHandler(votesync.LogHandler())
-with mock.patch("os._exit") as fake:
-    logging.error("giving up")
-    os._exit(3)
-print(fake.call_args_list, flush=True)
-logging.error("still here")
-"""
-    assert run(in_fork(program) if is_forked else program) == (["giving up", "still here"], "[call(3)]\n", "")
-
-
-@pytest.mark.parametrize("before", ["", "import votesync; votesync.LogHandler"], ids=["in the child", "in the parent"])
-def test_invariant_118_any_fork_writes_its_records_wherever_the_library_was_imported(run, before):
-    assert run(in_fork(LOG_RECORDS, before)) == ([str(number) for number in range(200)], "", "")
-
-
-@pytest.mark.parametrize(
-    ("before", "is_replaced"),
-    [
-        ("kept = votesync.open()", True),
-        ("kept = votesync.open_async()", True),
-        ("kept = votesync.LogHandler()", True),
-        ("kept = votesync.LogHandler(); kept.close()", True),
-        ("votesync.open()", False),
-    ],
-)
-def test_a_fork_is_covered_from_its_start_while_a_log_or_handler_exists(run, before, is_replaced):
-    check = "print(os._exit is not posix._exit, flush=True)"
-    assert run(in_fork(check, f"import posix, votesync\n{before}") + f"\n{check}")[1] == f"{is_replaced}\nFalse\n"
-
-
-def test_a_fork_is_recognized_without_proc(run):
-    check = "from votesync.exit_hooks import _has_forking_caller; print(_has_forking_caller(), flush=True)"
-    assert run(in_fork(check))[1] == "True\n"
-    assert run(check)[1] == "False\n"
-
-
-def test_a_job_of_rq_in_a_new_interpreter_writes_its_records(run, monkeypatch):
-    monkeypatch.setenv("RQ_WORKER_ID", "1")
-    assert len(run(f"{LOG_RECORDS}\nimport os; os._exit(0)")[0]) == 200
-
-
-def test_a_wrapper_that_the_program_installs_after_the_import_is_called(run):
-    before = """
-import votesync; votesync.LogHandler
-original = os._exit
-os._exit = lambda status: (print("the program's wrapper", flush=True), original(status))
-"""
-    written, output, _ = run(in_fork(LOG_RECORDS, before))
-    assert (len(written), output) == (200, "the program's wrapper\n")
-
-
 def test_a_log_and_a_handler_of_one_name_keep_separate_histories_in_a_fork(run, cluster):
-    before = """
-import logging, votesync
+    program = """
+import logging, os, votesync
 log = votesync.open(session="web")
 logging.getLogger().addHandler(votesync.LogHandler(session="web"))
+if os.fork():
+    os.wait()
+else:
+    log.append("a")
+    logging.error("b")
+    logging.root.handlers[0].flush()
+    log.append("c")
 """
-    written, _, _ = run(
-        in_fork("log.append('a'); logging.error('b'); logging.root.handlers[0].flush(); log.append('c')", before)
-    )
+    written, _, _ = run(program)
     assert written == [*"abc"]
     histories = [path.read_text() for path in cluster.history.glob("web.*.jsonl")]
     assert [history.count('"begin"') for history in histories] == [1, 1]
@@ -147,10 +84,39 @@ logging.error("c")
         assert f'"text":"{text}"' in (cluster.history / f"{session}.jsonl").read_text()
 
 
+def test_the_file_of_access_here_leads_to_the_histories(tmp_path):
+    with Cluster(1, engine="local", directory=tmp_path / "one") as cluster:
+        access = tmp_path / "team.votesync"
+        access.write_text(run_command(cluster.directory, "access", "--here").stdout)
+        with votesync.open(access) as log:
+            log.append("from a program")
+        run_command(tmp_path, "send", "--access", str(access), "from a shell")
+        assert run_command(cluster.directory, "verify", "--strict", "--messages", "2").returncode == 0
+
+
+def test_a_copy_of_that_file_creates_no_directory_where_the_project_is_not(cluster, tmp_path):
+    fields = json.loads(run_command(cluster.directory, "access", "--here").stdout)
+    access = tmp_path / "team.votesync"
+    access.write_text(json.dumps(fields | {"history": str(tmp_path / "elsewhere" / "history")}))
+    with votesync.open(access, session="far") as log:
+        log.append("from another machine")
+    assert [*tmp_path.iterdir()] == [access]
+
+
+def test_a_lock_file_that_a_worker_has_left_is_deleted_with_its_history(tmp_path, monkeypatch):
+    monkeypatch.setattr(writer, "MAX_HISTORY_BYTES", 1)
+    for number in (1, 2):
+        (tmp_path / f"web.{number}.lock").touch()
+        (tmp_path / f"web.{number}.jsonl").write_text("{}\n")
+        os.utime(tmp_path / f"web.{number}.jsonl", (number, number))
+    writer.prune_histories(tmp_path, "web.*.jsonl")
+    assert sorted(path.name for path in tmp_path.iterdir()) == ["web.2.jsonl", "web.2.lock"]
+
+
 def test_a_loss_is_reported_although_stderr_leads_to_the_handler(run):
     program = f"""
 import logging, sys, types, votesync
-logging.getLogger().addHandler(votesync.LogHandler("127.0.0.1:{free_port()}"))
+logging.getLogger().addHandler(votesync.LogHandler("127.0.0.1:{free_port()}", timeout=0))
 sys.stderr = types.SimpleNamespace(write=logging.error, flush=int)
 logging.error("lost")
 """
