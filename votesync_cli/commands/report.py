@@ -7,14 +7,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
-import typer
-
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.context import read_project
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.compose.file import template_file
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption
+from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption, output_option
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.reading.checking import read_run_histories
@@ -49,11 +47,15 @@ from votesync_cli.views.timeline.verdict import locate_violations
 
 HtmlOption = Annotated[
     Path | None,
-    typer.Option(
-        "--html", metavar="FILE", help="Write the page to FILE; default: report.html, in the run or in the current directory."
+    output_option(
+        "--html",
+        kind="an HTML page",
+        help="Write the page to FILE; default: report.html, in the run or in the current directory.",
     ),
 ]
-MarkdownOption = Annotated[Path | None, typer.Option("--markdown", metavar="FILE", help="Write the report as Markdown.")]
+MarkdownOption = Annotated[
+    Path | None, output_option("--markdown", kind="a report in Markdown", help="Write the report as Markdown.")
+]
 
 
 def report(

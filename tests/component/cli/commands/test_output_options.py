@@ -7,6 +7,8 @@ from tests.support.cli import votesync
 from tests.support.verify_builders import file_of, good_rounds
 
 COMMANDS = [
+    "report --html",
+    "report --markdown",
     "timeline --html",
     "timeline --svg",
     "timeline --shiviz",
