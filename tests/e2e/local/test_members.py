@@ -56,7 +56,9 @@ def test_the_only_first_member_is_not_started_without_its_journal(make_cluster):
     cluster.cli("stop", "0")
     shutil.rmtree(cluster.directory / ".votesync/data/cluster_sync_1")
     next(cluster.directory.glob("shared_data/.votesync/*/node_0")).unlink()
-    assert "replace 0" in cluster.cli("start", "0", code=1).stderr
+    assert "run `votesync recover`" in cluster.cli("start", "0", code=1).stderr
+    advice = cluster.cli("recover", code=None)
+    assert "replace 0" in advice.stdout + advice.stderr
     cluster.cli("replace", "0")
     cluster.cli("send", "--node", "0", "--no-failover", "one log")
     assert cluster.status(0)["nodes"] == 3
