@@ -23,7 +23,7 @@ def measure_send(directory: Path, lines: int) -> Result:
     with tempfile.TemporaryDirectory(prefix="votesync-bench-", dir=directory) as place:
         project = Path(place)
         try:
-            _run(project, "up", "--nodes", "3", "--clients", "0", "--timeout", "300")
+            _run(project, "up", "--nodes", "3", "--clients", "0", "--insecure", "--timeout", "300")
             direct = _time_lines(project, lines, is_direct=True)
             # Without the cluster's identity, `send` trusts no address, and takes the route that it has on Docker Desktop.
             (project / ".votesync" / "cluster-id").unlink()

@@ -2,7 +2,8 @@
 
     printf 'one\\ntwo\\n' | python examples/client.py 127.0.0.1:5000 127.0.0.1:5001
 
-The addresses are those that `votesync ps` shows. Kill the node that it speaks to: it goes on through the next one.
+The addresses are those that `votesync ps` shows, for a cluster without TLS: `votesync up --clients 0 --insecure`.
+Kill the node that it speaks to: it goes on through the next one.
 With `--history shared_data/history` it writes down what it sends and is told, and `votesync verify` judges that too.
 """
 

@@ -13,13 +13,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 from node_runtime import platform
-from node_runtime.client.credentials import NO_CREDENTIALS, Access, parse_access, read_access
+from node_runtime.client.credentials import NO_CREDENTIALS, Access, Credentials, parse_access, read_access
 from node_runtime.client.history import shared_dir
 from node_runtime.errors import ClientError, ConfigError, NodeError
 from node_runtime.file_system import is_same_path
 from node_runtime.port_owners import find_other_owner
-from node_runtime.protocol.config import HISTORY_DIR, parse_peers
+from node_runtime.protocol.config import HISTORY_DIR, Address, parse_peers
 from node_runtime.state_paths import LOCAL_STATE_FILE, StatePaths
+from node_runtime.tls import find_read_token
 
 CLUSTER_ENV_VAR = "VOTESYNC"
 _CLI_TIMEOUT_S = 30.0
@@ -146,19 +147,21 @@ def _read_local_engine_state(path: Path) -> ClusterLocation | None:
     try:
         services = json.loads(os.fsdecode(state_files[0].read_bytes()))["records"].values()
         nodes = [service["environment"] for service in services if service["role"] == "node"]
-        addresses = {str(node["ID"]): f"127.0.0.1:{node['PORT']}" for node in nodes}
+        addresses = {int(node["ID"]): Address("127.0.0.1", int(node["PORT"])) for node in nodes}
         shared_dirs = {node["SHARED_DIR"] for node in nodes}
-        if len(shared_dirs) != 1 or any("TLS_CA" in node for node in nodes):
+        if len(shared_dirs) != 1:
             return None
         data_dir = Path(nodes[0]["DATA_DIR"])
         if not is_same_path(data_dir.parent, StatePaths.of(path).data) or not is_same_path(data_dir.parents[2], path):
             return None  # the directory may be a copy, which has the state file of the original, or a link to it
         if any(find_other_owner(int(node["PORT"]), state_files[0].parent) for node in nodes):
             return None  # the directory may be a backup in the old place of its original, which has the ports now
-        identity = {"cluster": nodes[0]["CLUSTER"], "cluster_id": nodes[0].get("CLUSTER_ID")}
         commands = [service["command"] for service in services if service["role"] == "node"]
         tell_id = all("CLUSTER_ID" in node for node in nodes) and all("node_runtime" in command for command in commands)
-        access = parse_access({**identity, "nodes_tell_id": tell_id, "nodes": addresses, "authority": None})
+        credentials = Credentials.from_env(nodes[0])._replace(cluster_id=nodes[0].get("CLUSTER_ID"), nodes_tell_id=tell_id)
+        if credentials.token is not None:
+            credentials = credentials._replace(read_token=find_read_token(nodes[0]["CLIENT_TOKEN_FILE"]))
+        access = Access(nodes[0]["CLUSTER"], tuple(sorted(addresses.items())), credentials)
     except (OSError, ValueError, KeyError, TypeError, AttributeError, IndexError, NodeError):
         return None  # it is being written, or of another version
     return ClusterLocation(access, Path(shared_dirs.pop(), "output.txt"), Path(str(shared_dir(nodes[0])), HISTORY_DIR))

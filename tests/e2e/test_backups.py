@@ -19,7 +19,7 @@ from tests.support.waiting import LIMIT, until
 from votesync_cli.cluster.project.certificates import authority_of
 
 UP = "up", "--timeout", str(LIMIT)
-START = *UP, "--engine", "local", "--clients", "0", "--nodes", "3"
+START = *UP, "--engine", "local", "--clients", "0", "--insecure", "--nodes", "3"
 
 
 @pytest.fixture

@@ -123,7 +123,9 @@ def do_routine_work(operator, writer):
 
 @pytest.mark.parametrize("operator", ["local", pytest.param("docker", marks=pytest.mark.long)], indirect=True)
 def test_routine_work_succeeds_twice(operator, tmp_path):
-    operator.run("votesync up --engine docker --nodes 3 --clients 0" + (" --publish 5000" if operator.is_local else ""))
+    operator.run(
+        "votesync up --engine docker --nodes 3 --clients 0 --insecure" + (" --publish 5000" if operator.is_local else "")
+    )
     writer = Writer(operator.directory)
     writer.start()
     try:

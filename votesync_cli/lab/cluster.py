@@ -163,6 +163,7 @@ class Cluster:
         defaults: dict[str, Any] = {"clients": 0}
         if not compose_file.exists():
             defaults["rate"] = 0.0  # full speed: the default rate is slowed down for people who watch
+            defaults["tls"] = False  # tests connect with plain sockets
         self._options = ClusterOptions(nodes=nodes, node=node, **{**defaults, **options})
 
     def __enter__(self) -> Cluster:

@@ -148,6 +148,11 @@ class DraftFacts:
         return self.author in NOT_OURS and not self.force
 
     @property
+    def earlier_settings(self) -> Mapping[str, Any]:
+        """The settings that the project has had. Empty if it is new."""
+        return self.lost.settings or self.stored or self.lost.last_settings
+
+    @property
     def is_pinned(self) -> bool:
         """Whether other settings go into a file beside the existing one."""
         return bool(self.stored.get("pinned"))
@@ -282,6 +287,8 @@ def _make_spec(global_options: GlobalOptions, facts: DraftFacts, settings: Mappi
     spec = _build_spec(global_options, settings, facts.requested, user)
     if facts.requested.get("demo_rounds") is None:
         spec = replace(spec, demo_rounds=_has_demo_rounds(facts, spec))
+    if facts.requested.keys().isdisjoint({"tls", "insecure"}) and _has_tls_by_default(facts, spec):
+        spec = replace(spec, tls=True)
     directory = compose_file_path(global_options).parent
     generation = max(spec.generation, recorded_generation(directory / STATE_DIR_NAME))
     if facts.fresh:
@@ -291,6 +298,15 @@ def _make_spec(global_options: GlobalOptions, facts: DraftFacts, settings: Mappi
     return replace(spec, cluster=name if isinstance(name, str) else spec.cluster, first=first, generation=generation)
 
 
+def _has_tls_by_default(facts: DraftFacts, spec: ClusterSpec) -> bool:
+    """Return whether the log is private: in a new project without demo clients, and from then on."""
+    if spec.has_links or spec.standalone:
+        return False
+    if earlier := facts.earlier_settings:
+        return bool(earlier.get("tls"))
+    return spec.client_count == 0 and not facts.lost.members
+
+
 def _has_demo_rounds(facts: DraftFacts, spec: ClusterSpec) -> bool:
     """Return whether the demo clients' messages wait for each other: in a new project that is watched, and from then on.
 
@@ -298,8 +314,7 @@ def _has_demo_rounds(facts: DraftFacts, spec: ClusterSpec) -> bool:
     """
     if spec.has_links or ("round_window_ms" in facts.requested and spec.round_window_ms < DEMO_WINDOW_MS):
         return False
-    earlier = facts.lost.settings or facts.stored or facts.lost.last_settings
-    if earlier:
+    if earlier := facts.earlier_settings:
         return bool(earlier.get("demo_rounds"))
     return spec.client_count > 0 and spec.rate is None and "rate" not in facts.requested
 

@@ -32,7 +32,7 @@ def say_hello(access, cluster_id):
 @pytest.mark.parametrize(("first", "second"), [("votesync", "compose"), ("compose", "votesync")])
 def test_the_identity_does_not_depend_on_whether_compose_has_started_the_nodes(make_cluster, tmp_path, first, second):
     original = make_cluster("identity")
-    original.cli("generate", "--nodes", "1", "--clients", "0")
+    original.cli("generate", "--nodes", "1", "--clients", "0", "--insecure")
     identity = start(original, first)["cluster_id"]
     original.cli("down")
     again = start(original, second)

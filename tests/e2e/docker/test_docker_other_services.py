@@ -1,5 +1,6 @@
 """The client guide's recipe for a program in a container of the project, and the names that `docker ps` shows."""
 
+import json
 import re
 import shutil
 
@@ -27,12 +28,19 @@ def follow_recipe(cluster, base_image):
     (cluster.directory / "app" / "main.py").write_text(PROGRAM)
 
 
+def write_access_file(cluster):
+    (nodes,) = re.findall(r'`(\{"0": .*?\})`', (ROOT / "docs/guides/client.md").read_text(encoding="utf-8"))
+    access = json.loads(cluster.cli("access").stdout) | {"nodes": json.loads(nodes)}
+    (cluster.directory / "app" / "log.votesync").write_text(json.dumps(access))
+
+
 @pytest.mark.long
 def test_a_program_that_compose_runs_is_verified_and_left_alone(make_cluster, base_image):
     cluster = make_cluster("app")
     cluster.cli("generate", "--nodes", "3", "--clients", "0")
     follow_recipe(cluster, base_image)
     assert cluster.cli("up", "--engine", "docker").stderr.count("Left to Compose") == 1
+    write_access_file(cluster)
     nodes = sorted(containers(cluster.name))
     cluster.compose("up", "--exit-code-from", "app", "app")
     (app,) = set(containers(cluster.name)) - set(nodes)

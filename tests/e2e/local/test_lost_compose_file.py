@@ -35,7 +35,7 @@ def test_up_writes_the_file_of_existing_services_again_and_after_down_names_what
     file.unlink()
     assert "data was kept" in cluster.cli("down", "-v").stdout
     warning = cluster.cli(*UP, "--dry-run").stderr
-    assert "apply: TLS is turned off; the cluster goes from 1 to 5 nodes; 5 clients will write test messages" in warning
+    assert "apply: the cluster goes from 1 to 5 nodes; 5 clients will write test messages" in warning
     assert "--writer winner" in warning
 
 

@@ -21,7 +21,7 @@ PATIENT = ("--timeout", str(LIMIT))
 @pytest.fixture(scope="module")
 def three(share_cluster):
     cluster = share_cluster("three", 3)
-    cluster.up("--clients", "0")
+    cluster.up("--clients", "0", "--insecure")
     return cluster
 
 
@@ -103,7 +103,7 @@ CHANGES = {
 @pytest.mark.parametrize("name", ["tls", *(pytest.param(name, marks=pytest.mark.long) for name in list(CHANGES)[1:])])
 def test_a_stream_goes_on_across_a_change_of_the_cluster(make_cluster, name):
     cluster = make_cluster(name, 1)
-    cluster.up("--clients", "0")
+    cluster.up("--clients", "0", "--insecure")
     stream = begin_stream(cluster, name, *PATIENT)
     for change in CHANGES[name]:
         change(cluster)

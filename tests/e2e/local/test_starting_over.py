@@ -27,7 +27,7 @@ def test_a_live_log_is_protected_even_if_the_new_nodes_are_the_users(tmp_path):
     lab = Workspace(tmp_path)
     shutil.copyfile(ROOT / "examples/nodes/central_lock.py", tmp_path / "node.py")
     try:
-        lab.cli("up", "--engine", "local", "--nodes", "1", "--clients", "0")
+        lab.cli("up", "--engine", "local", "--nodes", "1", "--clients", "0", "--insecure")
         for options in (), NODE:
             assert "would refuse. --fresh requires" in lab.cli("up", "--fresh", "--dry-run", *options).stderr
             assert "--fresh requires that the cluster is removed" in lab.cli("up", "--fresh", *options, code=1).stderr

@@ -103,12 +103,16 @@ class ClusterSpec(Tunables):
     listen: str | None = _option(
         None, "--listen ADDRESS", "Publish nodes on this address, such as 0.0.0.0, so that other machines can connect over TLS"
     )
-    tls: bool = _option(False, "--tls/--no-tls", "Use TLS and a token even if only this machine can connect")
+    tls: bool = _option(
+        False, "--tls/--no-tls", "Use TLS and a token also on this machine; default: on in a new project with --clients 0"
+    )
     insecure: bool = _option(
-        False, "--insecure/--no-insecure", "Let other machines connect without TLS or a token, so that anybody there can write"
+        False, "--insecure/--no-insecure", "Use no TLS and no token, so that anybody who reaches a port can write"
     )
     faults: bool | None = _option(
-        None, "--faults/--no-faults", "Let `votesync fault` disturb links, clocks and disks; default: on, unless --insecure"
+        None,
+        "--faults/--no-faults",
+        "Let `votesync fault` disturb links, clocks and disks; default: on, unless --listen has --insecure",
     )
     copies: bool = _option(
         False, "--copies/--shared", "Give each node a copy of the file, or let all share one; default: --shared"

@@ -64,6 +64,27 @@ def test_only_a_new_project_that_is_watched_gets_demo_rounds(tmp_path, commands,
     assert {node.environment.get("DEMO_ROUNDS") for node in read_project(tmp_path).nodes} == {value}
 
 
+@pytest.mark.parametrize(
+    ("commands", "has_tls"),
+    [
+        pytest.param(["--clients 0"], True, id="a log of the user's own"),
+        pytest.param(["--clients 0", "--nodes 3"], True, id="the same log later"),
+        pytest.param(["--clients 0", "--clients 2"], True, id="demo clients join it"),
+        pytest.param(["--clients 0 --insecure"], False, id="for plain sockets"),
+        pytest.param(["--clients 0", "--insecure"], False, id="plain sockets later"),
+        pytest.param(["--clients 0 --no-tls", "--nodes 3"], False, id="a project that had no TLS"),
+        pytest.param([""], False, id="the demo cluster"),
+        pytest.param(["", "--clients 0"], False, id="the demo clients go"),
+        pytest.param(["--clients 0 --standalone"], False, id="a project to hand in"),
+        pytest.param(["--clients 0 --node node.py"], False, id="the user's own nodes"),
+    ],
+)
+def test_only_a_new_log_without_demo_clients_is_private(tmp_path, commands, has_tls):
+    for options in commands:
+        votesync(tmp_path, "generate", *options.split())
+    assert {"TLS_CA" in node.environment for node in read_project(tmp_path).nodes} == {has_tls}
+
+
 @pytest.mark.parametrize("clients", ["0", "2", "8"])
 def test_the_settings_of_the_nodes_do_not_depend_on_the_number_of_clients(tmp_path, clients):
     """Otherwise nodes that Compose has created would be recreated, since its hash covers all settings."""

@@ -23,7 +23,7 @@ from votesync_cli.views.timeline.building import save_page
 
 pytestmark = needs_modes
 needs_access_lists = pytest.mark.skipif(sys.platform != "linux", reason="elsewhere, every container can write to a mount")
-GENERATE = "generate", "--nodes", "3", "--clients", "0"
+GENERATE = "generate", "--nodes", "3", "--clients", "0", "--no-tls"
 LOCAL = "--engine", "local"
 
 

@@ -146,7 +146,7 @@ def test_what_is_no_message_is_named(log, wrong):
 
 def test_a_program_finds_the_cluster_of_its_directory_whatever_its_name(tmp_path):
     named = ["-p", f"any-{os.getpid()}", "--engine", "local"]
-    votesync_in(tmp_path, "up", *named, "--nodes", "1", "--clients", "0")
+    votesync_in(tmp_path, "up", *named, "--nodes", "1", "--clients", "0", "--insecure")
     try:
         access = json.loads(votesync_in(tmp_path, "access", "--here", "--json").stdout)
         with votesync.open(",".join(access["nodes"].values())) as log:

@@ -136,7 +136,7 @@ async def test_a_new_log_neither_writes_nor_reads_at_a_node_that_does_not_tell_t
 
 def test_a_log_continues_when_its_project_gets_nodes_of_the_users(tmp_path):
     shutil.copy(ROOT / "examples/nodes/ricart_agrawala.py", tmp_path / "node.py")
-    up = ["up", "--engine", "local", "--nodes", "1", "--clients", "0"]
+    up = ["up", "--engine", "local", "--nodes", "1", "--clients", "0", "--insecure"]
     try:
         votesync_in(tmp_path, *up)
         with votesync.open(tmp_path, timeout=LIMIT) as log:
