@@ -31,7 +31,8 @@ if ! "$python" -m pip --version >/dev/null 2>&1; then
 fi
 
 if [[ ! -f $dir/python/python.exe ]]; then
-  "$conda" create -y -q -p "$dir/python" --platform win-64 -c conda-forge --override-channels 'python=3.12' >/dev/null ||
+  # The newest that can be had: builds for Windows reach a mirror later than those for Linux.
+  "$conda" create -y -q -p "$dir/python" --platform win-64 -c conda-forge --override-channels 'python>=3.14' >/dev/null ||
     die "Python for Windows could not be fetched"
   rm -f "$dir/python/DLLs/_wmi.pyd" # asks for the version of Windows in a way that ends in Wine
 fi
@@ -39,8 +40,9 @@ if [[ ! -f $dir/ready || $root/pyproject.toml -nt $dir/ready ]]; then
   # pip asks this machine, not Windows, whether a dependency applies: so colorama and pywin32 are named, and uvloop is left out.
   read_needs='import sys, tomllib; print(*tomllib.load(open(sys.argv[1], "rb"))["project"]["dependencies"], sep="\n")'
   mapfile -t needs < <("$python" -c "$read_needs" "$root/pyproject.toml" | grep -v ^uvloop)
+  version=$(basename "$dir"/python/python3??.dll .dll)
   "$python" -m pip install -q --disable-pip-version-check --root-user-action ignore --upgrade --target "$site" \
-    --platform win_amd64 --python-version 3.12 --only-binary=:all: "${needs[@]}" colorama pywin32 >/dev/null ||
+    --platform win_amd64 --python-version "${version#python}" --only-binary=:all: "${needs[@]}" colorama pywin32 >/dev/null ||
     die "the packages for Windows could not be fetched"
 fi
 # The first start makes Wine's own files, and compiles the packages. Without pipes, this Python does not start.
