@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from typing import NamedTuple
@@ -34,8 +35,8 @@ class Entry(NamedTuple):
         time: When the message was sent, by its sender's clock. If `session` is empty, the time is unknown too, and this
             is 1970-01-01.
         node: The id of the node through which the message was sent.
-        offset: The position of the message's first byte in the file. It is None only in the result of an append whose
-            acknowledgement was lost, if `--keep recent` had deleted the message's round before the library asked again.
+        offset: The position of the message's first byte in the file. It is None only in the result of an append that was sent
+            again, if `--keep recent` had deleted its round by then, or if it repeats a `seq` and the log cannot be read.
         round: The round that holds the message. It is set only in the result of an append.
         seq: The number of the message in its session. It is set only in the result of an append.
     """
@@ -47,6 +48,15 @@ class Entry(NamedTuple):
     offset: int | None
     round: int | None = None
     seq: int | None = None
+
+    @property
+    def cursor(self) -> str:
+        """A short string that `read` takes as `after`, in place of this entry. Raises ValueError if `offset` is None."""
+        if self.offset is None:
+            raise ValueError("the offset of this entry is not known")
+        # These fields are equal in an appended entry and the same entry when it is read back.
+        content = f"{self.session} {(self.time - _EPOCH) // timedelta(microseconds=1)} {self.text}"
+        return f"{self.offset}-{hashlib.sha256(content.encode(errors='replace')).hexdigest()[:16]}"
 
 
 def to_datetime(microseconds: float) -> datetime:

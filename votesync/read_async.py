@@ -19,17 +19,17 @@ from votesync.read_cursor import Cursor
 
 
 class AsyncReader(AsyncGenerator[Entry, None]):
-    """Iterates over the entries after `after`, in log order. With `follow`, it joins `followers` and waits for new ones.
+    """Iterates over the entries from `cursor` on, in log order. With `follow`, it joins `followers` and waits for new ones.
 
     A generator would end when one wait for its next entry is cancelled. Here a task waits, and the next call takes it over.
 
-    Raises: TypeError, ValueError for `after`; while iterating, see `Read.run`.
+    Raises: see `Read.run`.
     """
 
     def __init__(
-        self, locator: Locator, followers: WeakSet[AsyncReader], *, after: int | Entry | None, follow: bool, timeout: float
+        self, locator: Locator, followers: WeakSet[AsyncReader], cursor: Cursor, *, follow: bool, timeout: float
     ) -> None:
-        self._cursor = Cursor(after)
+        self._cursor = cursor
         self._chunks = _read_chunks(locator, self._cursor, follow=follow, timeout=timeout)
         self._followers = followers if follow else WeakSet()
         self._parser = EntryParser()

@@ -5,13 +5,14 @@ from __future__ import annotations
 import secrets
 import time
 from collections.abc import Generator
-from contextlib import closing
+from contextlib import closing, suppress
 from weakref import WeakSet
 
 from node_runtime.client.places import Locator
 from node_runtime.client.real_time import monotonic
 from node_runtime.client.sockets import FAILURES, BlockingConnection
 from node_runtime.client.stored_errors import drop_frames
+from node_runtime.errors import ClientError
 from node_runtime.protocol.messages import MAX_NODES
 from votesync import read_machine as machine
 from votesync.entries import Entry, EntryParser
@@ -22,28 +23,33 @@ RECEIVE_SIZE = 64 * 1024
 
 
 def read_entries(
-    locator: Locator, followers: WeakSet[Cursor], *, after: int | Entry | None, follow: bool, timeout: float
+    locator: Locator, followers: WeakSet[Cursor], cursor: Cursor, *, follow: bool, timeout: float
 ) -> Generator[Entry, None, None]:
-    """Iterate over the entries after `after`, in log order. With `follow`, wait for new ones until `followers` is cleared.
+    """Iterate over the entries from `cursor` on. With `follow`, wait for new ones until `followers` is cleared.
 
-    Raises: TypeError, ValueError for `after`; while iterating, see `Read.run`.
+    Raises: see `Read.run`.
     """
-    cursor = Cursor(after)
-    chunks = read_chunks(locator, cursor, follow=follow, timeout=timeout)
-    return _parse_chunks(chunks, cursor, followers if follow else WeakSet())
-
-
-def _parse_chunks(
-    chunks: Generator[bytes, None, None], cursor: Cursor, readers: WeakSet[Cursor]
-) -> Generator[Entry, None, None]:
-    """Yield the entries in chunks that `cursor` has accepted, for as long as it stays in `readers`."""
+    readers = followers if follow else WeakSet()
     readers.add(cursor)
     parser = EntryParser()
-    with closing(chunks):
+    with closing(read_chunks(locator, cursor, follow=follow, timeout=timeout)) as chunks:
         for chunk in chunks:
             if cursor not in readers:
                 return
             yield from parser.feed(chunk, end=cursor.position)
+
+
+def read_original(locator: Locator, repeat: Entry, timeout: float) -> Entry:
+    """Return the entry of a repeated message with the time and node that the file has. Only a read can tell these."""
+    if repeat.offset is not None:
+        cursor = Cursor()
+        cursor.start = repeat.offset
+        entries = read_entries(locator, WeakSet(), cursor, follow=False, timeout=timeout)
+        with closing(entries), suppress(ClientError, OSError, StopIteration):  # the message is written all the same
+            original = next(entries)
+            if (original.session, original.text) == (repeat.session, repeat.text):
+                return original._replace(round=repeat.round, seq=repeat.seq)
+    return repeat._replace(offset=None)  # or else its cursor would not match the file
 
 
 def read_chunks(locator: Locator, cursor: Cursor, *, follow: bool, timeout: float) -> Generator[bytes, None, None]:

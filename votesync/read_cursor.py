@@ -7,18 +7,25 @@ and reads them again whenever it opens a connection or a file.
 
 from __future__ import annotations
 
+import re
+
 from votesync.entries import Entry, EntryParser, LogReplaced
 
 _MIN_REMEMBERED = 512  # bytes; more are kept, so that they begin with a whole line
 _MAX_REMEMBERED = 32 * 1024  # no line that nodes write is this long
+_CURSOR = re.compile(r"([0-9]{1,19})-[0-9a-f]{16}")
 
 
 class Cursor:
-    """Takes bytes of the log in order, and returns the new ones. It begins after the entry or offset `after`."""
+    """Takes bytes of the log in order, and returns the new ones. It begins after an entry, its cursor or its offset."""
 
-    def __init__(self, after: int | Entry | None = None) -> None:
+    def __init__(self, after: Entry | str | int | None = None) -> None:
         """Raises: TypeError, ValueError if `after` is not a position."""
-        self._expected = after if isinstance(after, Entry) else None
+        if isinstance(after, Entry):
+            after = after.cursor
+        elif isinstance(after, str):
+            after = after.strip("\ufeff \t\r\n")  # it may come from a file
+        self._expected = after if isinstance(after, str) else None
         self._skips_entry = after is not None
         self._seen = b""
         self.start = _offset_of(after)  # where the remembered bytes begin: read from here after each interruption
@@ -67,7 +74,7 @@ class Cursor:
         entry = next(parser.feed(data), None)
         if entry is None or entry.offset != self.start:
             raise self.mismatch_error("no message begins there")
-        if self._expected is not None and _identity(entry) != _identity(self._expected):
+        if self._expected is not None and entry.cursor != self._expected:
             raise self.mismatch_error(f"it has another message at offset {self.start}")
         header_end = data.index(b"\n") + 1
         return data.index(b"\n", header_end) + 1
@@ -82,19 +89,15 @@ class Cursor:
         self.start += cut
 
 
-def _identity(entry: Entry) -> tuple[object, ...]:
-    """Return the fields that are equal in an appended entry and the same entry when it is read back."""
-    return entry.text, entry.session, entry.time
-
-
-def _offset_of(after: int | Entry | None) -> int:
+def _offset_of(after: str | int | None) -> int:
     if after is None:
         return 0
-    offset = after.offset if isinstance(after, Entry) else after
-    if offset is None:
-        raise ValueError("after: the nodes no longer knew the offset of this entry")
-    if not isinstance(offset, int) or isinstance(offset, bool):
-        raise TypeError(f"after: must be an entry or its offset, not {type(offset).__name__}")
-    if offset < 0:
-        raise ValueError(f"after: an offset is 0 or more, not {offset}")
-    return offset
+    if isinstance(after, str):
+        if match := _CURSOR.fullmatch(after):
+            return int(match[1])
+        raise ValueError(f"after: {after[:80]!r} is not the cursor of an entry")
+    if not isinstance(after, int) or isinstance(after, bool):
+        raise TypeError(f"after: must be an entry, its cursor or its offset, not {type(after).__name__}")
+    if after < 0:
+        raise ValueError(f"after: an offset is 0 or more, not {after}")
+    return after

@@ -317,6 +317,16 @@ def read_progress(lines: Iterable[bytes], session: str) -> SessionProgress:
     return progress
 
 
+def read_last_progress(path: Path, session: str, size: int = _CHUNK) -> SessionProgress:
+    """Read a session's progress from the last `size` bytes of a history."""
+    try:
+        with path.open("rb") as lines:
+            lines.seek(max(0, lines.seek(0, os.SEEK_END) - size))
+            return read_progress(lines, session)
+    except OSError:  # there was no earlier run, or the writer will warn that it cannot keep a history
+        return SessionProgress()
+
+
 def read_events(lines: Iterable[bytes]) -> Iterator[dict[str, Any]]:
     """Yield the JSON object of each line. Other lines are skipped, because a client may be killed while it writes."""
     for line in lines:

@@ -52,7 +52,7 @@ class WrittenQuery(Query):
     def __init__(self, name: str, seq: int, message: Message | None) -> None:
         super().__init__(name)
         self._seq = seq
-        self._match_time = True
+        self._match_time = message is None or not message.number
         if message is not None:
             self.add([Message(message.text, message.time)])
 

@@ -51,6 +51,8 @@ class Message:
 
     session = ""  # the session in which it has the number `seq`
     seq = 0
+    number = 0  # the only `seq` that it may get, if its caller has chosen one
+    is_repeat = False  # that number was taken when the message was sent
     node: NodeId | None = None
     round: int | None = None
     offset: int | None = None
@@ -136,6 +138,7 @@ class Session:
         self.nodes_tell_id = False  # becomes true when a node tells it; a node that tells none is then refused
         self.has_tls = False  # the certificate of a node shows its cluster, so it need not tell the id
         self.last_rejection: tuple[str, str] | None = None  # error code and message of the last rejection, until a node accepts
+        self.may_record = True  # no other writer keeps the history of this name
         self.error: NodeError | None = None  # why the session has ended
         self.is_demo = False  # with DEMO_ROUNDS, its messages wait for those of the other demo clients
         self.waits_for_credentials = False

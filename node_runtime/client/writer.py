@@ -22,8 +22,9 @@ from pathlib import Path
 from node_runtime.client.background import JOB_POLL_S, Job
 from node_runtime.client.calls import Append, AwaitCalls, Call, Cancel, Close, Closed, CloseLater, Flush
 from node_runtime.client.credentials import NO_CREDENTIALS, direct_session
-from node_runtime.client.history import History
+from node_runtime.client.history import History, read_last_progress
 from node_runtime.client.name_lock import NameLock
+from node_runtime.client.numbered_session import NumberedSession
 from node_runtime.client.obstacles import Obstacle
 from node_runtime.client.places import Locator
 from node_runtime.client.real_time import monotonic, unix_time
@@ -120,6 +121,8 @@ class Writer:
 
     def wake_at(self, now: float) -> float:
         """Return the latest time at which `advance` must be called."""
+        if self.session.error is not None and self._running:
+            return now
         wake_at = self.session.failover.wake_at
         if self._deadlines:
             wake_at = min(wake_at, self._deadlines[0][0])
@@ -217,15 +220,15 @@ class Writer:
         session = self.session
         if not call.messages:
             return self._finish_empty(call)
-        if len(session.pending) >= WINDOW and session.error is None:
-            return False
+        is_numbered = call.messages[0].number > 0
         has_long_history = self._history is not None and self._history.size >= self._settings.history_limit
-        if has_long_history and session.pending and session.error is None:
+        needs_new_session = has_long_history or is_numbered != isinstance(session, NumberedSession)
+        if len(session.pending) >= (1 if needs_new_session else session.window) and session.error is None:
             return False
-        if has_long_history or session.error is not None or not session.name:
+        if needs_new_session or session.error is not None or not session.name:
             if self._locator.cached_location is None:
                 return False
-            self.start_session()
+            self.start_session(call.messages[0].session if is_numbered else None)
         # In this order: a caller that gives up sets `is_abandoned`, and then looks at `session`.
         call.session = self.session.name
         if call.is_abandoned:
@@ -303,18 +306,26 @@ class Writer:
 
     # --- sessions ---
 
-    def start_session(self) -> None:
-        """End the current session, and begin another one. The first message does that too."""
+    def start_session(self, numbered_name: str | None = None) -> None:
+        """End the current session, and begin another one, as the first message does. With a name, the caller numbers them."""
         self._end_session()
-        self.session = self._settings.create_session(writer=int.from_bytes(os.urandom(5)))
-        if self._settings.session and not self._lock_name():
-            self.session.rename()
+        if numbered_name is None:
+            self.session = self._settings.create_session(writer=int.from_bytes(os.urandom(5)))
+        else:
+            self.session = NumberedSession(numbered_name)
+        if (numbered_name or self._settings.session) and not self._lock_name():
+            self.session.leave_name()
+        elif isinstance(self.session, NumberedSession) and (directory := self._get_history_directory()):
+            self.session.unanswered = read_last_progress(directory / f"{numbered_name}.jsonl", self.session.name).pending
         self._use_cluster()
+
+    def _get_history_directory(self) -> Path | None:
+        return self._locator.location().history if self._settings.keeps_history and self.session.may_record else None
 
     def _lock_name(self) -> bool:
         """Return False if another writer on this machine keeps a history under the session's name."""
-        directory = self._locator.location().history
-        if not self._settings.keeps_history or directory is None:
+        directory = self._get_history_directory()
+        if directory is None:
             return True
         try:
             return self.name_lock.acquire(directory / f"{self.session.name}.lock")
@@ -378,8 +389,8 @@ class Writer:
     def _begin_history(self) -> None:
         self._acked_before_history = self.session.acked
         self._drop_history()
-        directory = self._locator.location().history
-        if not self._settings.keeps_history or directory is None:
+        directory = self._get_history_directory()
+        if directory is None:
             return
         path = directory / f"{self.session.name}.jsonl"
         try:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import contextlib
 import logging
 import math
-import os
 import secrets
 import sys
 from collections.abc import Callable
@@ -18,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime.client.calls import Call, Closed
-from node_runtime.client.history import SessionProgress, read_progress
+from node_runtime.client.history import SessionProgress, read_last_progress
 from node_runtime.client.places import ClusterLocation, Locator
 from node_runtime.client.real_time import monotonic
 from node_runtime.client.session import Message, Session
@@ -120,17 +119,12 @@ class _SendSettings(LogSettings):
         directory = self.locator.location().history
         if not self.keeps_history or directory is None or job.first is None:
             return SessionProgress()
-        try:
-            with (directory / f"{job.session}.jsonl").open("rb") as lines:
-                # After the last message that was sent, there is only a short line for each one in the window.
-                lines.seek(max(0, lines.seek(0, os.SEEK_END) - _LONG_HISTORY - 256 * WINDOW))
-                progress = read_progress(lines, job.session)
-                if job.first > progress.invoked or job.first in progress.pending:
-                    return progress
-                lines.seek(0)
-                return read_progress(lines, job.session)
-        except OSError:  # there was no such run, or the writer will warn that it cannot keep a history
-            return SessionProgress()
+        path = directory / f"{job.session}.jsonl"
+        # After the last message that was sent, there is only a short line for each one in the window.
+        progress = read_last_progress(path, job.session, _LONG_HISTORY + 256 * WINDOW)
+        if job.first > progress.invoked or job.first in progress.pending:
+            return progress
+        return read_last_progress(path, job.session, sys.maxsize)
 
 
 class Sender:

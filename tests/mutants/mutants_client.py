@@ -8,6 +8,7 @@ WRITERS = "tests/simulation/test_writers.py"
 SESSION = "tests/unit/node/client/test_session.py"
 BEHAVIORS = "tests/component/node/client/test_log_behaviors.py"
 CREDENTIALS = "tests/component/node/client/test_log_credentials.py"
+RESTARTS = "tests/component/node/client/test_log_restarts.py"
 INTAKE = "tests/unit/node/core/test_intake.py"
 
 MUTANTS = (
@@ -74,6 +75,14 @@ MUTANTS = (
         "writer=writer, follows_leader=False",
         "follows_leader=False",
         (f"{BEHAVIORS}::test_invariant_58_overlapping_writers_of_one_name_and_text_get_a_line_each",),
+    ),
+    Mutant(
+        "a numbered message that this run has not sent counts as not written",
+        "58",
+        "../votesync/log.py",
+        "(seq := message.number or message.seq)",
+        "(seq := message.seq)",
+        (f"{RESTARTS}::test_without_an_answer_the_outcome_is_unknown_since_an_earlier_run_may_have_written_it",),
     ),
     Mutant(
         "a call fails for its credentials before they are looked up again",

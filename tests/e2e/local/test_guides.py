@@ -52,6 +52,8 @@ def test_the_guide_of_the_library_writes_only_its_own_messages(shell):
     for example in read_examples("client.md"):
         if example.language in ("sh", "python"):
             run(shell, example)
+        if example.heading == "A writer that restarts":
+            run(shell, example)
     messages = shell.run("votesync file --messages").splitlines()
     assert messages[0] == "paid 12.50"
     assert messages.count("paid 7.00") == messages.count("WARNING shop: The till is empty") == 1

@@ -15,7 +15,7 @@ from node_runtime.protocol.client_lines import data_line, error_line, ok_line
 from node_runtime.protocol.config import Address
 from tests.support.formats import render_round
 from votesync import read_machine as machine
-from votesync.entries import EntryParser, LogReplaced
+from votesync.entries import Entry, EntryParser, LogReplaced, to_datetime
 from votesync.read_cursor import Cursor
 from votesync.read_file import read_chunk
 
@@ -295,19 +295,28 @@ def test_a_restored_log_that_has_everything_a_reader_saw_is_read_on():
     assert world.texts() == list("abxy")
 
 
-def test_after_takes_an_entry_or_its_offset():
+def test_after_takes_an_entry_its_cursor_or_its_offset():
     world = World(serves(log_of(*"abc")))
     entries = world.read()
     for index, entry in enumerate(entries):
-        assert world.read(entry) == world.read(entry.offset) == entries[index + 1 :]
-    with pytest.raises(LogReplaced, match="another message"):
-        World(serves(log_of(*"axc"))).read(entries[1])
+        assert world.read(entry) == world.read(entry.cursor) == world.read(entry.offset) == entries[index + 1 :]
+    for after in (entries[1], entries[1].cursor):
+        with pytest.raises(LogReplaced, match="another message"):
+            World(serves(log_of(*"axc"))).read(after)
     for offset in (1, len(b"Container 0 \n"), entries[1].offset - 57, len(log_of(*"abc")), 10**30):
         with pytest.raises(LogReplaced, match=f"or offset {offset} is wrong"):
             world.read(offset)
-    for wrong, error in ((-1, ValueError), (entries[0]._replace(offset=None), ValueError), ("0", TypeError), (True, TypeError)):
+    for wrong, error in ((-1, ValueError), ("0", ValueError), (entries[0].cursor[:-1], ValueError), (True, TypeError)):
         with pytest.raises(error, match="after: "):
             Cursor(wrong)
+    with pytest.raises(ValueError, match="the offset of this entry is not known"):
+        Cursor(entries[0]._replace(offset=None))
+
+
+def test_a_cursor_that_a_program_has_stored_keeps_its_form_and_may_end_with_a_newline():
+    entry = Entry("paid", "shop", to_datetime(1_700_000_000_000_001), 0, 137)
+    assert entry.cursor == "137-4bc989b66b947d27"
+    assert Cursor(f"{entry.cursor}\r\n").start == 137
 
 
 TEXTS = st.sampled_from(["a", "é€", "Container 0 ", "#" * 56, "x" * 700, ""])
