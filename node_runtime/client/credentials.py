@@ -58,20 +58,12 @@ class Credentials(NamedTuple):
         return cls(tls, token)
 
     def check(self, wire: asyncio.BaseTransport | asyncio.StreamWriter) -> None:
-        """Check that a node is at the other end of the connection `wire`. Without TLS, nothing is checked.
-
-        Raises:
-            ClientProtocolError: The other end does not have the certificate of a node.
-        """
+        """Like `check_peer`, for a connection of asyncio. Without TLS, nothing is checked."""
         if self.tls is not None:
             self.check_peer(wire.get_extra_info("ssl_object"))
 
     def check_peer(self, connection: ssl.SSLObject | ssl.SSLSocket) -> None:
-        """Check that a node is at the other end of the TLS `connection`.
-
-        Raises:
-            ClientProtocolError: The other end does not have the certificate of a node.
-        """
+        """Raise ClientProtocolError unless the other end of the TLS `connection` has the certificate of a node."""
         try:
             role = peer_identity(connection).role
         except TlsError as error:

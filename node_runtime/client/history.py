@@ -58,16 +58,9 @@ def shared_dir(env: Mapping[str, str]) -> str | None:
 
 
 class History:
-    """Appends to one history file. A message is recorded in the file before it is sent.
+    """Appends to one history file, which it creates. A message is recorded in the file before it is sent.
 
-    docs/reference/file-formats.md describes the lines.
-
-    Args:
-        path: The file. It is created, with its directory, if it does not exist.
-        session: The name of the session whose messages are recorded.
-
-    Raises:
-        OSError: The file cannot be opened.
+    The arguments are the fields of the lines above. Each method that opens or writes the file raises OSError.
     """
 
     patience_s = 60.0  # how long `flush` retries while the disk is full
@@ -86,17 +79,9 @@ class History:
         self._trim_at = self.max_bytes
 
     def begin(self, first: int, last: int | None, *, exclusive: bool = False) -> None:
-        """Record that a batch starts, or resumes after a restart.
+        """Record that a batch starts, or resumes after a restart. `exclusive` says that no other client uses the name.
 
         The line is fsynced: if an earlier `done` were the last line after a power cut, all later messages would look invented.
-
-        Args:
-            first: The number of the first message of the batch.
-            last: The number of the last message, or None if it is not known.
-            exclusive: True if no other client ever writes under this session's name.
-
-        Raises:
-            OSError: The file cannot be written.
         """
         continues = first > 1 or self.size > 0
         event = {"event": "begin", "from": first, "to": last, "boot": boot_id(), "ts": unix_time()}
@@ -109,15 +94,7 @@ class History:
                 platform.sync_data(self._descriptor)
 
     def invoke(self, seq: int, stamp: int, text: str, node: int, mono: int) -> None:
-        """Record that a message is about to be sent. Call `flush_before_send` before sending it.
-
-        Args:
-            seq: The number of the message in its session.
-            stamp: The time of the message in Unix microseconds.
-            text: The text of the message.
-            node: The id of the node to which the message goes.
-            mono: The time of the event, in microseconds of the monotonic clock.
-        """
+        """Record that a message with the time `stamp` is about to be sent. Call `flush_before_send` before sending it."""
         quote = encode_basestring_ascii if text.isascii() else encode_basestring  # the first takes half the time
         self._lines.append(
             f'{{"event":"invoke","session":"{self.session}","seq":{seq},"time":{stamp},"text":{quote(text)},'
@@ -126,35 +103,17 @@ class History:
         self._must_flush = True
 
     def resend(self, first: int, last: int, node: int, mono: int) -> None:
-        """Record that messages are about to be sent again.
-
-        Args:
-            first: The number of the first of these messages.
-            last: The number of the last of these messages.
-            node: The id of the node to which the messages go.
-            mono: The time of the event, in microseconds of the monotonic clock.
-        """
+        """Record that the messages `first` to `last` are about to be sent again."""
         self._add_event({"event": "resend", "from": first, "to": last, "node": node}, mono)
         self._must_flush = True
 
     def flush_before_send(self) -> None:
-        """Flush the file if a buffered line is about a message that will be sent next.
-
-        Raises:
-            OSError: The file cannot be written.
-        """
+        """Flush the file if a buffered line is about a message that will be sent next."""
         if self._must_flush:
             self.flush()
 
     def ok(self, seq: int, index: int | None, offset: int | None, mono: int) -> None:
-        """Record an acknowledgement.
-
-        Args:
-            seq: The number of the message in its session.
-            index: The round that holds the message, if it is known.
-            offset: The position of the message in the shared file, if it is known.
-            mono: The time of the event, in microseconds of the monotonic clock.
-        """
+        """Record an acknowledgement. `index` is its round."""
         round_json = "null" if index is None else index
         offset_json = "null" if offset is None else offset
         location = f'"round":{round_json},"offset":{offset_json}'
@@ -162,36 +121,15 @@ class History:
         self._lines.append(f'{{"event":"ok","session":"{self.session}","seq":{seq},{location},"mono":{mono},"line":{line}}}\n')
 
     def fail(self, seq: int, code: str, mono: int) -> None:
-        """Record that a message was permanently refused.
-
-        Args:
-            seq: The number of the message in its session.
-            code: The error code of the refusal.
-            mono: The time of the event, in microseconds of the monotonic clock.
-        """
+        """Record that a message was permanently refused."""
         self._add_event({"event": "fail", "seq": seq, "code": code}, mono)
 
     def unknown(self, seq: int, mono: int) -> None:
-        """Record that the client gave up on a message, which may or may not be decided.
-
-        Args:
-            seq: The number of the message in its session.
-            mono: The time of the event, in microseconds of the monotonic clock.
-        """
+        """Record that the client gave up on a message, which may or may not be decided."""
         self._add_event({"event": "unknown", "seq": seq}, mono)
 
     def done(self, acked: int, unknown: int, failed: int, *, complete: bool) -> None:
-        """Record that the client ends, and flush the file.
-
-        Args:
-            acked: How many messages were acknowledged.
-            unknown: How many messages have an unknown outcome.
-            failed: How many messages were refused.
-            complete: Whether the whole batch is acknowledged.
-
-        Raises:
-            OSError: The file cannot be written.
-        """
+        """Record that the client ends, and flush the file. `complete` says that the whole batch is acknowledged."""
         with contextlib.suppress(OSError):  # the line then goes to the file that is open
             self._follow_path(may_complete=False)
         counts = {"acked": acked, "unknown": unknown, "failed": failed}
@@ -199,11 +137,7 @@ class History:
         self.flush()
 
     def flush(self) -> None:
-        """Write the buffered lines, so that they survive the process. If the disk is full, wait for free space.
-
-        Raises:
-            OSError: The file cannot be written. For a full disk, the error is raised only after `patience_s` seconds.
-        """
+        """Write the buffered lines, so that they survive the process. If the disk is full, wait for up to `patience_s`."""
         lines = self._lines
         self._lines = []
         self._flushed_lines += len(lines)
@@ -265,11 +199,7 @@ class History:
         self._trim_at = max(self.max_bytes, self.size + self.max_bytes // 10)
 
     def close(self) -> None:
-        """Flush the file, and close it.
-
-        Raises:
-            OSError: The file cannot be written.
-        """
+        """Flush the file, and close it."""
         self.flush()
         os.close(self._descriptor)
 

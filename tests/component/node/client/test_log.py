@@ -18,7 +18,7 @@ from tests.support.cli import ROOT
 from tests.support.cli import votesync as votesync_in
 from tests.support.log_programs import run
 from tests.support.waiting import LIMIT, until
-from votesync.log_handler import to_single_line
+from votesync.records import to_single_line
 from votesync_cli import Cluster
 
 
