@@ -9,6 +9,7 @@ from concurrent.futures import Future
 from functools import partial
 from typing import Any
 
+from node_runtime.client.async_driver import wait_until_done
 from node_runtime.client.background import Callbacks
 from node_runtime.client.calls import Append
 from node_runtime.client.stored_errors import drop_frames
@@ -83,7 +84,7 @@ class AsyncPostFuture(asyncio.Future[Entry]):
 
     def __await__(self) -> Generator[Any, None, Entry]:
         if not self.done():
-            yield from asyncio.wait([self]).__await__()
+            yield from wait_until_done(self).__await__()
         try:
             return self.result()
         finally:

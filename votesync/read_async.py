@@ -8,7 +8,7 @@ from contextlib import closing, suppress
 from typing import Any
 from weakref import WeakSet
 
-from node_runtime.client.async_driver import sleep, time_limit
+from node_runtime.client.async_driver import sleep, time_limit, wait_until_done
 from node_runtime.client.places import Locator
 from node_runtime.client.sockets import FAILURES
 from node_runtime.client.stored_errors import copy_error, drop_frames
@@ -45,7 +45,7 @@ class AsyncReader(AsyncGenerator[Entry, None]):
             self._followers.add(self)
             task = self._task = self._task or self._start_fetching()
             if not task.done():
-                await asyncio.wait([task])
+                await wait_until_done(task)
             if task is self._task and not self._is_stopped:
                 if (error := task.exception()) is not None:
                     raise copy_error(error)
@@ -63,7 +63,7 @@ class AsyncReader(AsyncGenerator[Entry, None]):
         self.stop()
         self._entries = iter(())
         if self._task is not None and not self._task.done():
-            await asyncio.wait([self._task])
+            await wait_until_done(self._task)
         await self._chunks.aclose()
 
     def stop(self) -> None:

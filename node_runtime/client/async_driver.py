@@ -51,6 +51,20 @@ async def time_limit(seconds: float) -> AsyncIterator[None]:
             timer.cancel()
 
 
+async def wait_until_done(future: asyncio.Future[Any]) -> None:
+    """Wait without cancelling `future`. A cancelled `asyncio.wait` would leave a cycle that holds the caller's frames."""
+    is_done = asyncio.Event()
+
+    def set_done(_: object) -> None:
+        is_done.set()
+
+    future.add_done_callback(set_done)
+    try:
+        await is_done.wait()
+    finally:
+        future.remove_done_callback(set_done)
+
+
 async def sleep(seconds: float) -> None:
     """Like `asyncio.sleep`, but also while a test freezes the time."""
     elapsed = asyncio.Event()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import glob  # noqa: F401  # pathlib would import it at its first use, which a fork can interrupt
 import json
 import os
 import re

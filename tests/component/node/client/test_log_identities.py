@@ -117,7 +117,7 @@ async def test_a_new_log_neither_writes_nor_reads_at_a_node_that_does_not_tell_t
         access = votesync_in(own.directory, "access").stdout
         (own.directory / "team.votesync").write_text(access)
         own.send("ours")
-        own.kill("all")
+        own.stop("all")
         requests = []
         async with (
             await asyncio.start_server(partial(answer_as_a_users_node, requests), "127.0.0.1", port),
