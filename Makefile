@@ -4,8 +4,8 @@ SHELL := /bin/sh
 .DEFAULT_GOAL := help
 
 # The first Python that is new enough. To use another one: make PYTHON=/path/to/python
-NEW_ENOUGH := import sys; sys.exit(sys.version_info < (3, 11))
-PYTHON ?= $(shell for python in python3 python3.15 python3.14 python3.13 python3.12 python3.11 python; do \
+NEW_ENOUGH := import sys; sys.exit(sys.version_info < (3, 15))
+PYTHON ?= $(shell for python in python3 python3.15 python; do \
   $$python -c '$(NEW_ENOUGH)' 2>/dev/null && { echo $$python; exit; }; done; echo python3)
 VENV := .venv
 BIN := ./$(VENV)/bin
@@ -21,11 +21,9 @@ FUZZES := $(VENV)/.votesync-fuzz
 BENCHES := $(VENV)/.votesync-benches
 DOCS_VENV := $(VENV)/docs-tools
 BUILDS_DOCS := $(DOCS_VENV)/.installed
-SYSTEM_VENV := $(VENV)/system-python
-SYSTEM_TESTS := $(SYSTEM_VENV)/.installed
-# The tools that check the page's scripts. Both run on Node.js 18, and depend on nothing but their own binaries.
-BIOME_VERSION := 2.6.11
-TYPESCRIPT_VERSION := 5.9.3
+# The tools that check the page's scripts. Both run on Node.js, and depend on nothing but their own binaries.
+BIOME_VERSION := 2.6.13
+TYPESCRIPT_VERSION := 7.1.2
 SCRIPT_TOOLS := $(VENV)/script-tools
 SCRIPT_BIN := $(CURDIR)/$(SCRIPT_TOOLS)/node_modules/.bin
 CHECKS_SCRIPTS := $(VENV)/.votesync-scripts-$(BIOME_VERSION)-$(TYPESCRIPT_VERSION)
@@ -46,7 +44,7 @@ JOBS ?= 2
 BENCH ?= all
 MARKS ?= not long
 
-.PHONY: help venv demo check $(CHECKS) types-linux types-darwin scripts test smoke test-rest $(SUITES) tours system-python long long-tests docker-suite solutions crashes sim sim-long verdicts mutants cli-mutants fuzz soak docs python-api configuration pictures bench clean
+.PHONY: help venv demo check $(CHECKS) types-linux types-darwin scripts test smoke test-rest $(SUITES) tours long long-tests docker-suite solutions crashes sim sim-long verdicts mutants cli-mutants fuzz soak docs python-api configuration pictures bench clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@/ { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-14s%s\n", $$1, $$2 }' \
@@ -61,7 +59,7 @@ venv: $(TESTS) ## Create .venv with votesync and everything the tests need
 
 $(RUNS): pyproject.toml
 	@$(PYTHON) -c '$(NEW_ENOUGH)' 2>/dev/null || { \
-	  echo "make: $(PYTHON) is missing or older than 3.11. Name a newer one: make PYTHON=python3.12" >&2; exit 1; }
+	  echo "make: $(PYTHON) is missing or older than 3.15. Name a newer one: make PYTHON=/path/to/python3.15" >&2; exit 1; }
 	@$(PYTHON) -c 'import venv, ensurepip' 2>/dev/null || { \
 	  echo "make: this Python cannot create environments (venv or ensurepip is missing). Install them:" \
 	    "sudo apt install $$($(PYTHON) -c 'import sys; print("python%d.%d-venv" % sys.version_info[:2])')" >&2; exit 1; }
@@ -84,7 +82,7 @@ test: $(TESTS) ## Run the checks, the quick suites and the smoke tests, with rea
 	@$(BIN)/python -m tests.run_all check $(QUICK_SUITES) smoke
 
 test-rest: $(TESTS) ## Run what else a change has to pass before it lands: scripts, docs, the slow suites and tours; about an hour
-	@MARKS="not long and not smoke" $(BIN)/python -m tests.run_all scripts docs $(SLOW_SUITES) tours system-python
+	@MARKS="not long and not smoke" $(BIN)/python -m tests.run_all scripts docs $(SLOW_SUITES) tours
 
 check: $(TESTS) ## Lint, types, directions of imports, form of the code (alone: make lint, types, imports, form)
 	@$(MAKE) -s --jobs 2 --keep-going $(if $(filter output-sync,$(.FEATURES)),--output-sync) $(CHECKS)
@@ -109,7 +107,7 @@ form: $(TESTS)
 
 $(CHECKS_SCRIPTS): | $(RUNS)
 	@command -v npm >/dev/null || { \
-	  echo "make: the checks of the page's scripts need Node.js 18 or newer, and npm: sudo apt install nodejs npm" >&2; exit 1; }
+	  echo "make: the checks of the page's scripts need Node.js 26 or newer, and npm" >&2; exit 1; }
 	@echo "Installing Biome and TypeScript (once)" >&2
 	@npm install --prefix $(SCRIPT_TOOLS) --no-save --no-package-lock --ignore-scripts --no-audit --no-fund --loglevel error \
 	  @biomejs/biome@$(BIOME_VERSION) typescript@$(TYPESCRIPT_VERSION)
@@ -130,17 +128,6 @@ smoke: $(TESTS) ## Run the tests of the slow suites that are marked as smoke
 
 tours: $(TESTS) ## Use votesync as an ordinary user on each current engine, or on one: make tours ON=docker|rootless|userns|podman
 	@$(BIN)/python -m tests.engines $(if $(WHOLE),whole-tour,tour) $(ON)
-
-$(SYSTEM_TESTS): pyproject.toml requirements-dev.txt | $(RUNS)
-	@echo "Installing votesync for /usr/bin/python3 (once)" >&2
-	@/usr/bin/python3 -m venv $(SYSTEM_VENV)
-	@$(SYSTEM_VENV)/bin/python -m pip install --prefer-binary -qq --disable-pip-version-check --no-compile \
-	  --constraint requirements-dev.txt --editable . pytest pytest-xdist hypothesis freezegun
-	@touch $@
-
-system-python: $(SYSTEM_TESTS) ## Run the unit tests, and a hand-written project on a current Docker, with /usr/bin/python3
-	@$(SYSTEM_VENV)/bin/python -m pytest tests/unit -m "not long" $(WORKERS)
-	@$(SYSTEM_VENV)/bin/python -m tests.engines one-project docker
 
 ##@ Before a release
 

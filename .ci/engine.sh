@@ -164,7 +164,7 @@ debian_mirror() {
     awk '$1 == "bookworm" && $2 == "main" && $3 == "Packages" && !found { print $4; found = 1 }'
 }
 
-# Debian with Python 3.11 and nothing else, without a registry.
+# Debian with Python 3.11, the oldest that a node runs on, and nothing else, without a registry.
 make_base_image() {
   local image=$1 mirror log
   if docker image inspect "$image" >/dev/null 2>&1; then

@@ -11,7 +11,6 @@ use_optimized_python() {
       say "using this machine's Python, because neither micromamba nor mamba nor conda is installed"
       return
     fi
-    # The oldest version that votesync supports.
     if ! timeout 200 "$conda" create -y -q -p "$prefix" -c conda-forge --override-channels 'python=3.15' </dev/null >/dev/null; then
       rm -rf "$prefix"
       say "using this machine's Python, because that of conda-forge could not be fetched"

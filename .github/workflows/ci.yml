@@ -20,17 +20,16 @@ jobs:
     # .ci/run expects a bare Debian and starts its own Docker Engine, so it runs as root in a privileged container.
     runs-on: ubuntu-latest
     timeout-minutes: 90
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.11", "3.15"]
     container:
-      image: python:${{ matrix.python }}-bookworm
+      image: python:3.15-bookworm
       options: --privileged --init --volume /var/lib/docker
     steps:
       - uses: actions/checkout@v7
         with:
           fetch-depth: 0 # the tests run the code of released versions
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: git config --global --add safe.directory '*'
       - name: Remove the runner's Docker socket, whose engine does not see the directories of this container
         run: if mountpoint -q /var/run/docker.sock; then umount /var/run/docker.sock && rm /var/run/docker.sock; fi
@@ -41,12 +40,15 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 360
     container:
-      image: python:3.11-bookworm
+      image: python:3.15-bookworm
       options: --privileged --init --volume /var/lib/docker
     steps:
       - uses: actions/checkout@v7
         with:
           fetch-depth: 0
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: git config --global --add safe.directory '*'
       - name: Remove the runner's Docker socket
         run: if mountpoint -q /var/run/docker.sock; then umount /var/run/docker.sock && rm /var/run/docker.sock; fi
@@ -55,17 +57,13 @@ jobs:
   macos:
     runs-on: macos-latest
     timeout-minutes: 45
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.11", "3.15"]
     steps:
       - uses: actions/checkout@v7
         with:
           fetch-depth: 0
       - uses: actions/setup-python@v7
         with:
-          python-version: ${{ matrix.python }}
+          python-version: "3.15"
       - run: make test released PYTHON=python
       - name: Run chaos, the demo, grade and recover once
         run: >-
@@ -79,16 +77,12 @@ jobs:
     # Nodes do not run on Windows, only the command line does.
     runs-on: windows-latest
     timeout-minutes: 45
-    strategy:
-      fail-fast: false
-      matrix:
-        python: ["3.11", "3.15"]
     steps:
       - run: git config --global core.autocrlf false # the snapshots have Linux line endings
       - uses: actions/checkout@v7
       - uses: actions/setup-python@v7
         with:
-          python-version: ${{ matrix.python }}
+          python-version: "3.15"
       - run: python -m pip install --editable . --requirement requirements-dev.txt
       - run: python -m pytest tests/unit/cli tests/released/test_last_release.py -m "not long" --numprocesses 2
         env:

@@ -1,4 +1,4 @@
-"""`python -m tests.engines KIND [ENGINE…]`: runs the tour, a part of it, or all Docker tests on the engines of machine.sh."""
+"""`python -m tests.engines KIND [ENGINE…]`: runs the tour or all Docker tests on the engines of machine.sh."""
 
 import argparse
 import os
@@ -18,7 +18,6 @@ SUITE = "tests/e2e/docker", "-m", "", "--numprocesses", "2", "--dist", "loadgrou
 TESTS = {
     "tour": ([], 1500),
     "whole-tour": (["-m", ""], 3000),
-    "one-project": (["-k", "same_containers and networks"], 600),
     "suite": ([*SUITE, "--ignore", "tests/e2e/docker/test_podman.py"], 7200),
 }
 FETCH_SECONDS = 400
@@ -58,7 +57,7 @@ def list_machines(kind, engines):
     for engine in engines:
         if kind == "suite":
             machines.append((engine, []))
-        elif engine == "docker" and kind != "one-project":
+        elif engine == "docker":
             machines += [(engine, [file]) for file in TOUR]
         else:
             machines.append((engine, TOUR))

@@ -10,10 +10,10 @@ import pytest
 from tests.support.cli import ROOT
 
 LIMITS = ("--network", "none", "--cpus", "0.5", "--memory", "768m", "--memory-swap", "768m")
-# In place of setup.sh, which needs the network, this makes the mounted packages importable. It plays only one scenario.
+# In place of setup.sh, which needs the network, this uses the mounted Python and packages. It plays only one scenario.
 PREPARE_AND_RUN = """
 useradd --create-home student
-python3 -m venv --without-pip /opt/votesync
+/python/bin/python3 -m venv --without-pip /opt/votesync
 printf '/code\\n/packages\\n' >"$(echo /opt/votesync/lib/*/site-packages)/mounted.pth"
 mkdir -p /autograder/source /autograder/results
 cp /code/examples/grade_submissions.py /autograder/source
@@ -38,11 +38,9 @@ runpy.run_path("/code/examples/nodes/ricart_agrawala.py", run_name="__main__")
 
 @pytest.mark.long
 def test_a_correct_node_gets_all_points_and_cannot_write_them(tmp_path, base_image):
-    version = subprocess.check_output(["docker", "run", "--rm", base_image, "python3", "--version"], text=True)
-    if not version.startswith(f"Python 3.{sys.version_info.minor}."):
-        pytest.skip("the base image has another version of Python, which cannot import the packages of this one")
     (tmp_path / "node.py").write_text(NODE, "utf-8")
     mounts = {ROOT: "/code", sysconfig.get_path("platlib"): "/packages", tmp_path: "/autograder/submission"}
+    mounts[sys.base_prefix] = "/python"
     volumes = [f"--volume={source}:{target}:ro" for source, target in mounts.items()]
     command = ["docker", "run", "--rm", *LIMITS, *volumes, base_image, "bash", "-ec", PREPARE_AND_RUN]
     capacity, _, results = subprocess.check_output(command, text=True).partition("\n")

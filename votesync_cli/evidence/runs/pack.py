@@ -128,11 +128,6 @@ def unpack_archive(archive: Path) -> Path:
     cached = _unpacked.get(archive.resolve())
     if cached is not None:
         return cached[1]
-    if not hasattr(tarfile, "data_filter"):
-        raise EnvironmentFault(
-            "This Python cannot unpack archives safely.",
-            "Use Python 3.11.4 or newer, or unpack it yourself and name the directory.",
-        )
     directory = tempfile.TemporaryDirectory(prefix="votesync-run-")
     try:
         run = Path(directory.name) / _extract(archive, Path(directory.name))

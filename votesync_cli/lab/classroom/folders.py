@@ -199,7 +199,7 @@ def _unpack_zip(archive: Path, target: Path) -> None:
     with zipfile.ZipFile(archive) as zipped:
         _check_size(member.file_size for member in zipped.infolist())
         for member in zipped.infolist():
-            has_second_name = member.filename != member.orig_filename.replace(os.sep, "/")  # Python 3.12 reads that field
+            has_second_name = member.filename != member.orig_filename.replace(os.sep, "/")  # in an extra field
             if not (member.flag_bits & _ZIP_UTF8_FLAG or has_second_name):
                 member.filename = _normalize_name(member.filename, "cp437")
             member.filename = member.filename.replace("\\", "/")  # as Windows PowerShell writes it
@@ -217,8 +217,6 @@ def _unpack_zip(archive: Path, target: Path) -> None:
 
 
 def _unpack_tar(archive: Path, target: Path) -> None:
-    if not hasattr(tarfile, "data_filter"):
-        raise ValueError("this Python is too old to unpack a tar file safely, which needs 3.11.4")
     with tarfile.open(archive) as tar:
         _check_size(member.size for member in tar)
         if not check_tar(archive, tar):

@@ -1,11 +1,8 @@
 """In an isolated subinterpreter the library starts no thread, because one that outlives the interpreter crashes the process."""
 
 import os
-import shutil
 import subprocess
 import sys
-
-import pytest
 
 import votesync
 from tests.support.cli import ROOT
@@ -29,20 +26,13 @@ from concurrent.futures import InterpreterPoolExecutor
 with InterpreterPoolExecutor(1) as pool:
     pool.submit(job.work).result()
 """
-SIMULATED = "import _thread, job; _thread.daemon_threads_allowed = lambda: False; job.work()"
-PYTHON_WITH_POOL = sys.executable if sys.version_info >= (3, 14) else shutil.which("python3.14")
 
 
-@pytest.mark.parametrize(
-    ("python", "program"), [(sys.executable, SIMULATED), (PYTHON_WITH_POOL, IN_POOL)], ids=["simulated", "in a pool"]
-)
-def test_a_subinterpreter_writes_everything_without_a_thread(tmp_path, python, program):
-    if python is None:
-        pytest.skip("python3.14 is not installed")
+def test_a_subinterpreter_writes_everything_without_a_thread(tmp_path):
     (tmp_path / "job.py").write_text(JOB)
     with Cluster(1, directory=tmp_path / "cluster") as cluster:
         environment = {**os.environ, "PYTHONPATH": str(ROOT), "VOTESYNC": str(cluster.directory)}
-        command = [python, "-c", program]
+        command = [sys.executable, "-c", IN_POOL]
         done = subprocess.run(command, cwd=tmp_path, env=environment, timeout=LIMIT, capture_output=True, text=True)
         assert (done.returncode, done.stderr) == (0, "")
         assert [entry.text for entry in votesync.open(cluster.directory).read()] == ["posted", "called back", "logged", "last"]

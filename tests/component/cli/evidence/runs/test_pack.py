@@ -306,12 +306,6 @@ def test_a_failure_of_the_disk_is_named_and_leaves_nothing(run, tmp_path, monkey
     assert os.listdir(tmp_path) == ["runs"]
 
 
-def test_a_python_without_safe_extraction_unpacks_nothing(tmp_path, monkeypatch):
-    monkeypatch.delattr(tarfile, "data_filter")
-    with pytest.raises(EnvironmentFault, match="cannot unpack archives safely"):
-        unpack_archive(tmp_path / "run.tar.gz")
-
-
 @pytest.mark.parametrize(("sizes", "is_accepted"), [([40_000, 40_000], True), ([70_000], False)])
 def test_the_limit_of_the_headers_holds_for_each_entry(tmp_path, sizes, is_accepted):
     def comment(size):

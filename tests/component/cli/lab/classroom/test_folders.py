@@ -2,7 +2,6 @@
 
 import shutil
 import subprocess
-import tarfile
 import zipfile
 
 import pytest
@@ -167,7 +166,6 @@ def test_a_zip_is_unpacked_inside_the_copy(tmp_path, member, is_in_folder):
     assert not list(tmp_path.rglob(".votesync"))
 
 
-@pytest.mark.skipif(not hasattr(tarfile, "data_filter"), reason="this Python cannot unpack a tar file safely")
 def test_a_tar_file_is_unpacked_without_its_links_to_the_students_machine(tmp_path):
     files = write_files(tmp_path / "files", "src/node.py")
     (files / "python3").symlink_to("/usr/bin/python3")

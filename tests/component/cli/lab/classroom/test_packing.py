@@ -14,8 +14,6 @@ import pytest
 
 from votesync_cli.lab.classroom.folders import NotGraded, prepare_copy
 
-needs_tar = pytest.mark.skipif(not hasattr(tarfile, "data_filter"), reason="this Python cannot unpack a tar file safely")
-
 
 def make_copy(submission):
     return prepare_copy(
@@ -142,13 +140,11 @@ def test_an_archive_of_any_name_is_unpacked(tmp_path, name):
     assert (make_copy(tmp_path / "al") / "node.py").read_bytes() == b"the node"
 
 
-@needs_tar
 def test_a_tar_file_that_was_renamed_for_the_upload_is_unpacked(tmp_path):
     (tmp_path / "al.zip").write_bytes(gzip.compress(pack_tar()))
     assert (make_copy(tmp_path / "al.zip") / "rule.py").read_bytes() == b"SIGN = +1"
 
 
-@needs_tar
 @pytest.mark.parametrize(
     ("name", "content"),
     [
@@ -167,7 +163,6 @@ def test_a_damaged_archive_is_not_graded(tmp_path, name, content):
         make_copy(tmp_path / name)
 
 
-@needs_tar
 @pytest.mark.parametrize("tail", [b"", b"\r\n"], ids=["as it was packed", "the download has added a line break"])
 def test_a_tar_file_that_was_never_closed_is_unpacked_with_a_warning(tmp_path, capsys, tail):
     """An upload that has ended between two files looks the same, so only the teacher can find out."""
@@ -176,7 +171,6 @@ def test_a_tar_file_that_was_never_closed_is_unpacked_with_a_warning(tmp_path, c
     assert "al.tar lacks the end marker" in capsys.readouterr().err
 
 
-@needs_tar
 @pytest.mark.parametrize("compression", [gzip, bz2, lzma], ids=["tar.gz", "tar.bz2", "tar.xz"])
 def test_an_archive_that_is_cut_after_all_of_its_files_is_unpacked_with_a_warning(tmp_path, capsys, compression):
     (tmp_path / "al.tar").write_bytes(compression.compress(pack_tar())[:-4])
@@ -184,21 +178,18 @@ def test_an_archive_that_is_cut_after_all_of_its_files_is_unpacked_with_a_warnin
     assert "al.tar lacks the end marker" in capsys.readouterr().err
 
 
-@needs_tar
 def test_a_tar_file_without_members_may_be_empty_rather_than_damaged(tmp_path):
     tarfile.open(tmp_path / "al.tar", "w").close()
     with pytest.raises(NotGraded, match="it is empty or damaged"):
         make_copy(tmp_path / "al.tar")
 
 
-@needs_tar
 def test_a_whole_tar_file_gives_no_warning(tmp_path, capsys):
     (tmp_path / "al.tar").write_bytes(pack_tar())
     make_copy(tmp_path / "al.tar")
     assert capsys.readouterr().err == ""
 
 
-@needs_tar
 @pytest.mark.parametrize("compression", [gzip, bz2, lzma], ids=["tar.gz", "tar.bz2", "tar.xz"])
 @pytest.mark.parametrize(
     "tail",
@@ -213,7 +204,6 @@ def test_bytes_after_a_compressed_archive_are_no_damage(tmp_path, compression, t
     assert (make_copy(tmp_path / "al.tar") / "rule.py").read_bytes() == b"SIGN = +1"
 
 
-@needs_tar
 @pytest.mark.parametrize("compression", [gzip, bz2, lzma], ids=["tar.gz", "tar.bz2", "tar.xz"])
 def test_an_archive_that_a_parallel_compressor_has_split_into_streams_is_unpacked(tmp_path, compression):
     tar = pack_tar() + bytes(1_000_000)
@@ -221,7 +211,6 @@ def test_an_archive_that_a_parallel_compressor_has_split_into_streams_is_unpacke
     assert (make_copy(tmp_path / "al.tar") / "rule.py").read_bytes() == b"SIGN = +1"
 
 
-@needs_tar
 def test_a_compressed_tar_file_that_was_never_closed_is_unpacked_with_a_warning(tmp_path, capsys):
     (tmp_path / "al.tgz").write_bytes(gzip.compress(pack_tar()[:2048]))
     assert (make_copy(tmp_path / "al.tgz") / "rule.py").read_bytes() == b"SIGN = +1"
