@@ -6,7 +6,7 @@ import pytest
 
 from tests.simulation.lectures import ELECTIONS, Lecture
 from votesync_cli.evidence.votelog.events import Fault, Heal
-from votesync_cli.evidence.votelog.fault_intervals import find_fault_periods
+from votesync_cli.evidence.votelog.fault_history import build_fault_history
 
 MILD_FAULTS = ("drop 1%", "rate 10Gbit", "delay 1ms", "delay 250ms", "dup 5%", "reorder 1%", "fsync all 1ms", "eio all")
 
@@ -32,6 +32,6 @@ def test_a_fault_that_is_prolonged_has_one_period_and_is_not_told_as_healed(word
     lecture.wait()
     lecture.maker.round(0)
     recording = lecture.maker.recording()
-    assert [(period.title, period.is_open) for period in find_fault_periods(recording)] == [(title, True)]
+    assert [(period.title, period.is_open) for period in build_fault_history(recording).faults] == [(title, True)]
     news = [event.fill(event.sentence) for event in recording.events if isinstance(event, Fault | Heal) and event.is_news]
     assert news == [f"fault injected: {title}, ends in 10.0 s", f"fault injected again: {title}, ends in 60.0 s"]

@@ -15,7 +15,7 @@ from tests.support.run_builders import EPOCH, FakeCluster
 from votesync_cli.chaos.inject import fault_table
 from votesync_cli.cluster.engines.base import NodeStatus
 from votesync_cli.commands.status import status_table
-from votesync_cli.evidence.votelog.fault_intervals import find_fault_periods
+from votesync_cli.evidence.votelog.fault_history import build_fault_history
 from votesync_cli.evidence.votelog.stream import VoteStream
 from votesync_cli.evidence.votelog.text import spell_out_symbols
 from votesync_cli.views.report import tables
@@ -111,8 +111,8 @@ def test_status_top_and_fault_list_name_each_active_fault_once(run):
 
 
 def test_each_fault_has_one_period(run):
-    periods = find_fault_periods(run.maker.recording())
-    found = [(round((each.start - 1e6) / STEP_US), round((each.end - 1e6) / STEP_US), each.title) for each in periods]
+    periods = build_fault_history(run.maker.recording()).faults
+    found = [(round((each.start - 1e6) / STEP_US), min(END, round((each.end - 1e6) / STEP_US)), each.title) for each in periods]
     assert sorted(found) == run.list_periods()
 
 

@@ -25,7 +25,7 @@ from votesync_cli.evidence.reading.own_lines import read_own_lines
 from votesync_cli.evidence.reading.stall import describe_stall
 from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.votelog.recording import Recording
+from votesync_cli.evidence.votelog.recording import Recording, list_commanded_downtimes
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.run_outcome import MissingFile, Request
 from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
@@ -112,12 +112,13 @@ def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False, run
         recording.members = list(recorded.node_names or range(recorded.nodes))
     recording.base = recording.base or find_client_clock_zero(histories, recording.clocks)
     client_stats = summarize_clients(histories, recording.base, recording.clocks) if histories else None
+    actions = reader.read_actions(recording.clocks, recording.base)
+    recording.observed = list_commanded_downtimes(actions, recording.base)
     scan = scan_rounds(recording, read_windows(index))
     verdict_rows = verdict.to_json() if verdict else ()
     violations = locate_violations(scan.round_spans, scan.rounds_by_offset, verdict_rows, run_evidence.file_lines())
     sends = client_stats.sends if client_stats else {}
     fairness = read_overtaking(run_evidence.file, histories, sends, run_evidence.size) if run_evidence.size else None
-    actions = reader.read_actions(recording.clocks, recording.base)
     printed = read_custom_run(reader, index)  # as the timeline reads it, so that both count from the same time
     start = (printed.base or 0) + printed.custom.start - (recording.base or 0) if printed and printed.custom else None
     material = ReportEvidence(

@@ -26,7 +26,7 @@ from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.evidence.votelog.custom_run import CustomRun
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.node_output import NodeOutput
-from votesync_cli.evidence.votelog.recording import Recording, add_histories, find_downtimes, find_stops
+from votesync_cli.evidence.votelog.recording import Recording, add_histories, list_commanded_downtimes
 from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.sections.markers import is_section_marker
 from votesync_cli.sections.reader import read_sections
@@ -69,8 +69,7 @@ def read_custom_run(reader: RunReader, index: VoteLogIndex) -> Recording | None:
     recorded_nodes = (evidence.run.node_names or range(evidence.run.nodes)) if evidence.run else ()
     members = {*outputs, *recorded_nodes, *(line.node for line in printed)}
     recording.members = sorted(members.union(*((message.source, message.target) for message in messages)))
-    recording.paused = find_downtimes(actions, clock_origin_us, end)
-    recording.stops = find_stops(actions, clock_origin_us)
+    recording.observed = list_commanded_downtimes(actions, clock_origin_us)
     earlier = reader.other_parts.before
     recording.custom = CustomRun(
         rounds=list(parse_file_rounds(evidence.file_lines())),

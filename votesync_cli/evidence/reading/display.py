@@ -33,8 +33,7 @@ from votesync_cli.evidence.votelog.log_index import WINDOW_ROUNDS, VoteLogIndex
 from votesync_cli.evidence.votelog.log_part import MARGIN_ROUNDS, LogPart, check_part
 from votesync_cli.evidence.votelog.recording import (
     ManualAction,
-    find_downtimes,
-    find_stops,
+    list_commanded_downtimes,
     parse_chaos_actions,
     parse_manual_actions,
 )
@@ -206,9 +205,7 @@ class RunReader:
         outline = index.read_outline()
         if outline.base is not None and not self.evidence.overrides.votes:  # other logs may be those of another run
             actions = self._read_actions(parts, outline.clocks, outline.base)
-            index.paused = find_downtimes(actions, outline.base, outline.events[-1].t)
-            stops = find_stops(actions, outline.base)
-            index.stops = [stop for stop in stops if part is None or stop.until is None or stop.until > part.start]
+            index.observed = list_commanded_downtimes(actions, outline.base)
         return index
 
     @cached_property

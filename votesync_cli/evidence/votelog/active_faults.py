@@ -41,7 +41,7 @@ class ActiveFault:
 
 
 @dataclass(frozen=True, slots=True)
-class FaultHistory:
+class FaultChanges:
     """How many faults have begun, and which have lately `ended`. A fault that comes or goes with its nodes does neither.
 
     `expired` has those of the ended faults whose time was up.
@@ -56,7 +56,7 @@ class ActiveFaults:
     """Applies events in the order of time."""
 
     def __init__(self) -> None:
-        self.history = FaultHistory()
+        self.changes = FaultChanges()
         self._faults: dict[Injection | None, ActiveFault] = {}
         self._reported: dict[int, dict[Injection | None, ActiveFault]] = defaultdict(dict)  # what each node has logged
         self._awaited: dict[int, dict[Injection | None, int]] = defaultdict(dict)  # since when a node owes a report
@@ -96,9 +96,9 @@ class ActiveFaults:
         if rule.injection in self._faults or event.resumed:
             self._follow_report(event.node, rule.injection)
             return
-        self.history = replace(self.history, begun_count=self.history.begun_count + 1)
+        self.changes = replace(self.changes, begun_count=self.changes.begun_count + 1)
         others = {node for node in rule.nodes if node not in absent} - {event.node}
-        self._faults[rule.injection] = replace(reported, nodes=reported.nodes | others, number=self.history.begun_count)
+        self._faults[rule.injection] = replace(reported, nodes=reported.nodes | others, number=self.changes.begun_count)
         for node in others:
             self._awaited[node][rule.injection] = event.t
 
@@ -107,7 +107,7 @@ class ActiveFaults:
             return
         injection = event.detail.injection
         if event.ending == "expired" and injection in self._faults:
-            self.history = replace(self.history, expired=(*self.history.expired[-_REMEMBERED:], injection))
+            self.changes = replace(self.changes, expired=(*self.changes.expired[-_REMEMBERED:], injection))
         self._end(injection, event.t)
         if all(rule.injection != injection for rule in event.active_rules):
             self._reported[event.node].pop(injection, None)
@@ -116,7 +116,7 @@ class ActiveFaults:
     def _end(self, injection: Injection | None, t: int) -> None:
         if self._faults.pop(injection, None) is None:
             return
-        self.history = replace(self.history, ended=(*self.history.ended[-_REMEMBERED:], injection))
+        self.changes = replace(self.changes, ended=(*self.changes.ended[-_REMEMBERED:], injection))
         for node, reported in self._reported.items():
             if injection in reported:
                 self._awaited[node][injection] = t

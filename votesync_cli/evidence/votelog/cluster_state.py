@@ -13,9 +13,9 @@ from typing import Literal
 from node_runtime.protocol.faults import FaultRule
 from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.evidence.votelog import events
-from votesync_cli.evidence.votelog.active_faults import ActiveFault, ActiveFaults, FaultHistory, Link
+from votesync_cli.evidence.votelog.active_faults import ActiveFault, ActiveFaults, FaultChanges, Link
+from votesync_cli.evidence.votelog.downtimes import LostNodes
 from votesync_cli.evidence.votelog.events import Event
-from votesync_cli.evidence.votelog.lost_nodes import LostNodes
 from votesync_cli.evidence.votelog.text import PRE_CANDIDATE
 from votesync_cli.majority import count_majority, includes_majority
 
@@ -85,7 +85,7 @@ class ClusterState:
     decided: int = 0
     decided_terms: Terms = ()
     faults: tuple[ActiveFault, ...] = ()
-    fault_history: FaultHistory = field(default_factory=FaultHistory)
+    fault_changes: FaultChanges = field(default_factory=FaultChanges)
     stored_faults: tuple[ActiveFault, ...] = ()
     names: NodeNames = NUMBERED
 
@@ -259,7 +259,7 @@ class ClusterTracker:
         }
         faults = tuple(fault for fault in faults if not fault.nodes <= silent)
         stored = self._list_stored_faults(faults, {*voters, *learners} or {*nodes})
-        return ClusterState(nodes, voters, learners, self.decided, self._decided_terms, faults, self._faults.history, stored)
+        return ClusterState(nodes, voters, learners, self.decided, self._decided_terms, faults, self._faults.changes, stored)
 
     def _list_stored_faults(self, active: Iterable[ActiveFault], members: set[int]) -> tuple[ActiveFault, ...]:
         """Return the faults that are not active, with the members that still have them. A removed node loses its faults."""

@@ -1,24 +1,24 @@
-"""Finds when nodes were down, paused, removed or added, from their logs and the recorded commands. Does no I/O.
+"""Joins what the logs and the recorded commands say about a node into its downtimes, for `fault_history`. Does no I/O.
 
 A node that is killed logs nothing, and an idle one has logged nothing for a long time before. So the time comes from the
-recorded command, or from the first peer that lost the node. Times are on the axis of the `Recording`.
+recorded command, or from the first peer that lost the node.
 """
 
 from __future__ import annotations
 
+import sys
 from bisect import bisect_right
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from math import inf
+from itertools import pairwise
 from operator import attrgetter
 from typing import NamedTuple
 
 from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
-from votesync_cli.evidence.votelog.events import Event, Fault, Heal, Members, Start, Stop
-from votesync_cli.evidence.votelog.lost_nodes import LostNodes
-from votesync_cli.evidence.votelog.recording import ManualAction, ManualStop, Recording
+from votesync_cli.evidence.votelog.events import Event, Fault, Heal, Members, PeerDown, PeerUp, Start, Stop
 from votesync_cli.evidence.votelog.text import format_duration
 
+FOREVER = sys.maxsize  # the end of what has not ended when the evidence ends
 RECORDING_DELAY_US = 2_000_000  # a command is recorded when it has finished, which may be this long after its effect
 _PAST_TENSE = {"kill": "killed", "stop": "stopped", "restart": "restarted", "remove": "removed", "pause": "paused"}
 
@@ -26,16 +26,20 @@ _PAST_TENSE = {"kill": "killed", "stop": "stopped", "restart": "restarted", "rem
 class Downtime(NamedTuple):
     """A time in which a node did not work. `command` is the cause, if known: kill, stop, restart, pause or remove.
 
-    `is_open` means that it had not ended when the logs end. Without `is_dated`, `start` is only the node's last event.
+    Without `is_dated`, `start` is only the node's last event.
     """
 
     node: int
     start: int
     end: int
     command: str = ""
-    is_open: bool = False
     is_dated: bool = True
     is_orderly: bool = False  # the node logged that it stops
+
+    @property
+    def is_open(self) -> bool:
+        """Whether it had not ended when the evidence ends."""
+        return self.end == FOREVER
 
     @property
     def kind(self) -> str:
@@ -52,6 +56,11 @@ class Downtime(NamedTuple):
         """Whether the node shut down for good without a command of its own, as it does in `votesync down`."""
         return self.is_open and self.is_orderly and not self.command
 
+    def is_effect_of(self, stop: Downtime) -> bool:
+        """Return whether the node was down because of a recorded command."""
+        is_near = self.start - RECORDING_DELAY_US <= stop.start <= self.end + RECORDING_DELAY_US
+        return self.kind == "down" and self.node == stop.node and is_near
+
     def describe(self, names: NodeNames = NUMBERED) -> str:
         """Return what happened, as a sentence."""
         if not self.is_dated:
@@ -66,126 +75,151 @@ class Downtime(NamedTuple):
         return text if self.is_open else f"{text}, for {format_duration(self.end - self.start)}"
 
 
+class LostNodes:
+    """Applies events in the order of time. `since` has the time of the loss for each node that is lost now.
+
+    A node is lost from the first `peer_down` about it, until it logs something or a peer connects to it again. Two kinds of
+    `peer_down` say nothing about the node: one for a link that the peer has closed itself, and one from a peer that is no
+    voter. A peer that was removed, for example, loses all its links because the healthy nodes close them.
+    """
+
+    def __init__(self) -> None:
+        self.since: dict[int, int] = {}
+        self._voters: tuple[int, ...] | None = None  # None until the members change
+
+    def apply(self, event: Event) -> None:
+        """Apply the next event."""
+        if self.since.get(event.node, event.t) < event.t:
+            del self.since[event.node]
+        match event:
+            case Members():
+                self._voters = event.voters
+            case PeerUp():
+                self.since.pop(event.peer, None)
+            case PeerDown(closed=False) if self._voters is None or event.node in self._voters:
+                self.since.setdefault(event.peer, event.t)
+
+
 @dataclass(slots=True)
-class _Silence:
-    """The time from an event of a node to its next start. `restarted_at` is None if that is the last event of its log."""
+class Silence:
+    """The time from the last event of a node's process to the node's next start, and the `stops` that were seen in it."""
 
     last_event: Event
-    restarted_at: int | None
+    end: int
     noticed_at: int | None  # when a peer first reported the node as lost
-    stop: ManualStop | None = None
-    later_stops: list[ManualStop] = field(default_factory=list)  # of processes that had not logged their start yet
+    stops: list[Downtime] = field(default_factory=list)
 
-    def contains(self, stop: ManualStop) -> bool:
-        """Return whether another command began it, and the start that ends it fits the end of this one, not its beginning."""
-        if self.stop is None or stop.node != self.stop.node or stop.command == "restart" or stop.was_down:
-            return False
-        return self.restarted_at is None or (stop.until is not None and stop.t + stop.until < 2 * self.restarted_at)
-
-    def measure_distance(self, t: int) -> float:
+    def measure_distance(self, t: int) -> int:
         """Return how far a time lies outside it."""
-        return max(0, self.last_event.t - t, t - (inf if self.restarted_at is None else self.restarted_at))
+        return max(0, self.last_event.t - t, t - self.end)
+
+    def may_contain(self, stop: Downtime) -> bool:
+        """Return whether a stop that was seen from outside can be a part of it."""
+        if stop.end < self.last_event.t:
+            return False
+        if stop.command == "restart":  # it is recorded when the node runs again
+            return self.end < FOREVER and not self.stops
+        if self.stops:  # a process that had not logged its start yet, if the next start fits the end of this stop better
+            return stop.start + stop.end < 2 * self.end
+        is_back_unlogged = not stop.is_open and self.end == FOREVER and self.noticed_at is None  # so it writes no vote log
+        return self.measure_distance(stop.start) <= RECORDING_DELAY_US and not is_back_unlogged
 
     def find_start(self) -> int | None:
         """Return when the node went down, or None if nothing says so."""
         if isinstance(self.last_event, Stop):
             return self.last_event.t
-        if self.stop is None or self.stop.command == "restart":
+        if not self.stops or self.stops[0].command == "restart":
             return self.noticed_at
-        if self.noticed_at is not None and 0 <= self.stop.t - self.noticed_at < RECORDING_DELAY_US:
+        if self.noticed_at is not None and 0 <= self.stops[0].start - self.noticed_at < RECORDING_DELAY_US:
             return self.noticed_at
-        return max(self.stop.t, self.last_event.t)
+        return max(self.stops[0].start, self.last_event.t)
+
+    def list_downtimes(self) -> Iterator[Downtime]:
+        """Yield a downtime for each process that ended in it. The end of a log is none, unless something says so."""
+        start = self.find_start()
+        if start is None and self.end == FOREVER:
+            return
+        last = self.last_event
+        since = min(self.end, last.t if start is None else start)
+        command = self.stops[0].command if self.stops else ""
+        downtime = Downtime(last.node, since, self.end, command, start is not None, isinstance(last, Stop))
+        for earlier, stop in pairwise(self.stops):
+            was_started = earlier.end < stop.start
+            if was_started and downtime.start < stop.start < self.end:
+                yield downtime._replace(end=stop.start)
+                downtime = stop._replace(end=self.end)
+        yield downtime
 
 
-def find_node_downtimes(recording: Recording, end: int) -> list[Downtime]:
-    """Return the downtimes of all nodes in the order of their starts. Those that are open last until `end`."""
-    silences = list(_find_silences(recording.events))
-    pauses = list(_find_pauses(recording, end))
-    downtimes = pauses.copy()
-    logging_nodes = {event.node for event in recording.events if isinstance(event, Start)}
-    for stop in recording.stops:
-        if stop.node in logging_nodes and (running := next((each for each in silences if each.contains(stop)), None)):
-            running.later_stops.append(stop)
-        elif not _assign_stop(stop, silences) and stop.node not in logging_nodes:
-            until = max(stop.t, end) if stop.until is None else stop.until
-            downtimes.append(Downtime(stop.node, stop.t, until, stop.command, is_open=stop.until is None))
-    still_paused = {pause.node for pause in pauses if pause.is_open}  # their peers may report them as lost, too
-    removals = _find_removals(recording.events)
+def find_downtimes(
+    logs: Mapping[int, Sequence[Event]],
+    silences: Sequence[Silence],
+    observed: Sequence[Downtime],
+    member_lists: Sequence[MemberList],
+) -> list[Downtime]:
+    """Return the downtimes of the nodes that have `logs`, in the order of their starts. `observed` is as in `Recording`."""
+    downtimes = []
+    for node, log in logs.items():
+        own_silences = [silence for silence in silences if silence.last_event.node == node]
+        own = _date_downtimes(log, own_silences, [each for each in observed if each.node == node])
+        for removal in _list_removals(node, member_lists):
+            own = _apply_removal(own, removal)
+        downtimes += own
+    return sorted(downtimes, key=attrgetter("start", "node"))
+
+
+def _date_downtimes(log: Sequence[Event], silences: Sequence[Silence], observed: Iterable[Downtime]) -> list[Downtime]:
+    """Return the downtimes of one node. If it does not log its starts, they are as they were observed."""
+    logs_starts = any(isinstance(event, Start) for event in log)
+    downtimes = []
+    for seen in observed:
+        if seen.kind == "paused":
+            downtimes.append(seen._replace(end=_find_end_of_pause(seen, log)))
+        elif candidates := [silence for silence in silences if silence.may_contain(seen)]:
+            min(candidates, key=lambda silence: silence.measure_distance(seen.start)).stops.append(seen)
+        elif not logs_starts:
+            downtimes.append(seen)
+    is_still_paused = any(each.kind == "paused" and each.is_open for each in downtimes)  # its peers may have lost it, too
     for silence in silences:
-        node = silence.last_event.node
-        start = silence.find_start()
-        is_open = silence.restarted_at is None
-        if is_open and (start is None or node in still_paused):
-            continue
-        until = max(end, start or 0) if silence.restarted_at is None else silence.restarted_at
-        since = min(until, silence.last_event.t if start is None else start)
-        command = silence.stop.command if silence.stop else ""
-        downtime = Downtime(node, since, until, command, is_open, start is not None, isinstance(silence.last_event, Stop))
-        for stop in silence.later_stops:
-            if downtime.start < stop.t < until:
-                downtimes += _split_at_removal(downtime._replace(end=stop.t, is_open=False), removals, end)
-                downtime = Downtime(node, stop.t, until, stop.command, is_open)
-        downtimes += _split_at_removal(downtime, removals, end)
-    return _drop_repeated_removals(sorted(downtimes, key=lambda downtime: (downtime.start, downtime.node)))
+        if silence.end < FOREVER or not is_still_paused:
+            downtimes += silence.list_downtimes()
+    return sorted(downtimes)
 
 
-def date_action(action: ManualAction, base: int | None, downtimes: Iterable[Downtime]) -> int:
-    """Return when a command took effect. It is recorded once it has finished, so the logs may show its effect earlier."""
-    recorded = action.time_on_axis(base)
-    is_remedy = action.command in ("start", "unpause")
-    own = [each for each in downtimes if each.node == action.node and (is_remedy or each.command == action.command)]
-    starts = {each.start for each in own}
-    effects = {each.end for each in own} - starts if is_remedy else starts
-    nearest = min(effects, key=lambda t: abs(t - recorded), default=recorded)
-    return nearest if 0 < recorded - nearest < RECORDING_DELAY_US else recorded
+def _find_end_of_pause(pause: Downtime, log: Sequence[Event]) -> int:
+    """Return when a pause ended. If that is not recorded, as after `down`, it is when the node logs again."""
+    first, last = (bisect_right(log, t, key=attrgetter("t")) for t in (pause.start, pause.end))
+    for event in log[first:last]:
+        is_own = not isinstance(event, Fault | Heal)  # the links log faults in the name of custom nodes
+        if is_own and (event.t > pause.start + RECORDING_DELAY_US or isinstance(event, Stop)):
+            return event.t
+    return pause.end
 
 
-def _find_silences(events: Iterable[Event]) -> Iterator[_Silence]:
-    last_events: dict[int, Event] = {}
-    lost = LostNodes()
-    for event in events:
-        if isinstance(event, Start) and event.node in last_events:
-            yield _Silence(last_events[event.node], event.t, lost.since.get(event.node))
-        last_events[event.node] = event
-        lost.apply(event)
-    for node, last_event in last_events.items():
-        yield _Silence(last_event, None, lost.since.get(node))
+def _list_removals(node: int, member_lists: Iterable[MemberList]) -> list[Downtime]:
+    """Return the times in which a node that had been a member was none."""
+    removals: list[Downtime] = []
+    was_member = False
+    for t, voters, learners in member_lists:
+        is_member = node in voters | learners
+        if was_member and not is_member:
+            removals.append(Downtime(node, t, FOREVER, "remove"))
+        elif is_member and not was_member and removals:
+            removals[-1] = removals[-1]._replace(end=t)
+        was_member = is_member
+    return removals
 
 
-def _assign_stop(stop: ManualStop, silences: Sequence[_Silence]) -> bool:
-    """Note a command in the silence that it began. Return False if the logs have none."""
-    candidates = [silence for silence in silences if silence.last_event.node == stop.node and silence.stop is None]
-    if stop.command == "restart":  # it is recorded when the node runs again
-        candidates = [silence for silence in candidates if silence.restarted_at is not None and silence.last_event.t <= stop.t]
-    else:
-        candidates = [silence for silence in candidates if silence.measure_distance(stop.t) <= RECORDING_DELAY_US]
-        if stop.until is not None and not any(silence.restarted_at or silence.noticed_at for silence in candidates):
-            return False  # the node is back and has not logged that, so it writes no vote log
-    if candidates:
-        min(candidates, key=lambda silence: silence.measure_distance(stop.t)).stop = stop
-    return bool(candidates)
-
-
-def _find_pauses(recording: Recording, end: int) -> Iterator[Downtime]:
-    """Yield the recorded pauses. One whose end is not recorded, as after `down`, ends when the node logs again."""
-    known_nodes = recording.nodes if recording.paused else ()  # listing them reads all events
-    for since, until, node in recording.paused:
-        if node not in known_nodes:
-            continue
-        # The links log faults in the name of custom nodes, even while those are paused.
-        own_events = (event for event in recording.events if event.node == node and not isinstance(event, Fault | Heal))
-        later_events = (event for event in own_events if since < event.t < until)
-        signs_of_life = (event.t for event in later_events if event.t > since + RECORDING_DELAY_US or isinstance(event, Stop))
-        resumed_at = next(signs_of_life, until)
-        yield Downtime(node, since, resumed_at, "pause", is_open=resumed_at >= end)
-
-
-class _Removal(NamedTuple):
-    """The time in which a node was no member. It has no `end` if the node was not added again."""
-
-    node: int
-    start: int
-    end: int | None
+def _apply_removal(downtimes: list[Downtime], removal: Downtime) -> list[Downtime]:
+    """Let a node count as removed from when it is down and no member. That lasts until it is one again, even if it runs."""
+    covered = [each for each in downtimes if each.kind == "down" and removal.start <= each.end <= removal.end]
+    if not covered:
+        return downtimes
+    first = covered[0]
+    kept = [each for each in downtimes if each not in covered]
+    if first.is_dated and first.start < removal.start:
+        kept.append(first._replace(end=removal.start))
+    return sorted([*kept, removal._replace(start=max(removal.start, first.start), is_orderly=first.is_orderly)])
 
 
 class MemberList(NamedTuple):
@@ -231,41 +265,3 @@ def find_additions(member_lists: Sequence[MemberList], end: int) -> list[Additio
             additions.append(Addition(node, members.t, next(learning_ends, end)))
             known.add(node)
     return additions
-
-
-def _find_removals(events: Iterable[Event]) -> list[_Removal]:
-    removals = []
-    removed_at: dict[int, int] = {}
-    members: frozenset[int] = frozenset()
-    for t, voters, learners in list_members(events):
-        listed = voters | learners
-        removals += [_Removal(node, removed_at.pop(node), t) for node in listed & removed_at.keys()]
-        removed_at |= dict.fromkeys(members - listed, t)
-        members = listed
-    return removals + [_Removal(node, t, None) for node, t in removed_at.items()]
-
-
-def _split_at_removal(downtime: Downtime, removals: Iterable[_Removal], run_end: int) -> list[Downtime]:
-    """Mark the part of a downtime in which the node was no member. That lasts until it is one again, even if it runs before."""
-    for node, start, end in removals:
-        if node != downtime.node or start > downtime.end or (end is not None and end < downtime.end):
-            continue
-        until = max(run_end, downtime.end) if end is None else end
-        removed = Downtime(node, max(start, downtime.start), until, "remove", is_open=end is None)
-        if start <= downtime.start or not downtime.is_dated:
-            return [removed]
-        return [downtime._replace(end=start, is_open=False), removed]
-    return [downtime]
-
-
-def _drop_repeated_removals(downtimes: Iterable[Downtime]) -> list[Downtime]:
-    """Keep one downtime for each removal, although the node may have started and stopped again while it was no member."""
-    kept = []
-    seen: set[tuple[int, int]] = set()
-    for downtime in downtimes:
-        if downtime.command == "remove":
-            if (downtime.node, downtime.end) in seen:
-                continue
-            seen.add((downtime.node, downtime.end))
-        kept.append(downtime)
-    return kept

@@ -13,10 +13,10 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
-from votesync_cli.evidence.votelog.downtimes import Downtime, MemberList, find_node_downtimes, find_voters
+from votesync_cli.evidence.votelog.downtimes import Downtime, MemberList, find_voters
 from votesync_cli.evidence.votelog.events import Leader, Start
-from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod, find_fault_periods
-from votesync_cli.evidence.votelog.recording import ChaosFault, ManualAction, Recording, find_downtimes, find_stops
+from votesync_cli.evidence.votelog.fault_history import FaultHistory, FaultPeriod
+from votesync_cli.evidence.votelog.recording import ChaosFault, ManualAction, Recording
 from votesync_cli.evidence.votelog.vote_stats import CONNECTION_LOST, LeadershipPeriod
 from votesync_cli.majority import includes_majority
 
@@ -68,6 +68,10 @@ class Incident(NamedTuple):
         """When it ended, for each of its nodes."""
         return [downtime.end for downtime in self.downtimes] or [self.span.end]
 
+    def cut_if_open(self, t: int) -> Incident:
+        """Return it with a span that lasts only until a time, if it has not ended."""
+        return self._replace(span=self.span._replace(end=t)) if self.span.ending == "open" else self
+
     def cut_to_ended(self, t: int) -> Incident:
         """Return it with only those of its nodes that were back at a time."""
         ended = tuple(downtime for downtime in self.downtimes if downtime.end <= t)
@@ -78,7 +82,7 @@ class Incident(NamedTuple):
 
 
 def find_incidents(
-    recording: Recording, actions: Sequence[ManualAction], busy_until: int, names: NodeNames
+    recording: Recording, history: FaultHistory, actions: Sequence[ManualAction], busy_until: int, names: NodeNames
 ) -> tuple[list[Incident], int]:
     """Return what was broken, and when the run ended.
 
@@ -86,19 +90,18 @@ def find_incidents(
     """
     times = [busy_until, *(action.time_on_axis(recording.base) for action in actions)]
     times += [event.t for event in recording.events[-1:]]
-    end = max(times) + 1  # one more, so that what has just ended does not count as open
-    recording.paused = find_downtimes(actions, recording.base, end)
-    recording.stops = find_stops(actions, recording.base)
+    end = max(times) + 1  # one more, so that what is open is still active at the last of these times
     last_activity = max([busy_until, *(event.t for event in recording.events if isinstance(event, Start | Leader))])
     downtimes = []
     run_end = end
-    for downtime in find_node_downtimes(recording, end):
+    for downtime in history.downtimes:
         if downtime.is_end_of_run and downtime.start > last_activity:
             run_end = min(run_end, downtime.start)
         else:
             downtimes.append(downtime)
     chaos = list(dict.fromkeys(action.fault for action in actions if action.fault))
-    return list_incidents(find_fault_periods(recording, end=end), downtimes, chaos, names), run_end
+    incidents = list_incidents(history.faults, downtimes, chaos, names)
+    return [each.cut_if_open(end) for each in incidents], run_end
 
 
 def list_incidents(

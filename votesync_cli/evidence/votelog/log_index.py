@@ -9,11 +9,12 @@ from __future__ import annotations
 
 import re
 import zlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
+from votesync_cli.evidence.votelog.downtimes import Downtime
 from votesync_cli.evidence.votelog.events import RoundEvent
-from votesync_cli.evidence.votelog.recording import ManualStop, Recording, build_recording, find_clock_base, read_events
+from votesync_cli.evidence.votelog.recording import Recording, build_recording, find_clock_base, read_events
 from votesync_cli.evidence.votelog.rounds import MAX_LOST_ROUNDS
 
 CHUNK_LINES = 256
@@ -45,9 +46,7 @@ class VoteLogIndex:
     """The lines of all vote logs, in which those of each node are in order."""
 
     def __init__(self, lines: Iterable[str | bytes]) -> None:
-        # As in `Recording`. No log has these, so the caller sets them.
-        self.paused: list[tuple[int, int, int]] = []
-        self.stops: list[ManualStop] = []
+        self.observed: Sequence[Downtime] = ()  # as in `Recording`. No log has these, so the caller sets them
         self._entries: list[bytes | _Chunk] = []
         matches: list[re.Match[bytes]] = []
         for text in lines:
@@ -116,7 +115,7 @@ class VoteLogIndex:
         """Return a copy whose `traces` and `rounds` are only these. It has no messages yet, and shares the events."""
         traces = {number: trace for number, trace in recording.traces.items() if number in rounds}
         views = [view for view in recording.rounds if view.round in rounds]
-        return replace(recording, traces=traces, rounds=views, sent={}, paused=self.paused, stops=self.stops)
+        return replace(recording, traces=traces, rounds=views, sent={}, observed=self.observed)
 
     def _select_lines(self, rounds: range) -> Iterator[bytes]:
         """Yield the lines for these rounds. Of consecutive other chunks, it is enough to have one outline for all."""

@@ -12,7 +12,7 @@ from itertools import accumulate, pairwise
 from operator import itemgetter
 from typing import NamedTuple
 
-from votesync_cli.evidence.votelog.downtimes import MemberList, find_voters, list_members
+from votesync_cli.evidence.votelog.downtimes import MemberList, find_voters
 from votesync_cli.evidence.votelog.events import Election, Event, Start
 from votesync_cli.evidence.votelog.incidents import Incident, MajorityLoss, find_causes, find_majority_losses
 from votesync_cli.evidence.votelog.vote_stats import RUN_ENDED, LeadershipPeriod, VoteStats
@@ -49,12 +49,16 @@ class Outage(NamedTuple):
 
 
 def find_outages(
-    stats: VoteStats, acks: Sequence[_Ack], incidents: Sequence[Incident], events: Sequence[Event], end: int
+    stats: VoteStats,
+    acks: Sequence[_Ack],
+    incidents: Sequence[Incident],
+    events: Sequence[Event],
+    member_lists: Sequence[MemberList],
+    end: int,
 ) -> list[Outage]:
     """Return the outages up to `end`, in the order of time."""
     writes = _list_writes(stats, acks)
     progress = [end for _, end in writes]
-    member_lists = list_members(events)
     timeouts = [event for event in events if isinstance(event, Election) and event.forced]
     losses = list(find_majority_losses(incidents, member_lists, end))
     successions = _list_successions(stats.leaderships, end)

@@ -18,6 +18,7 @@ from votesync_cli.cluster.project.spec import node_service_name, parse_node_serv
 from votesync_cli.errors import check_format
 from votesync_cli.evidence.votelog.clocks import Clocks, measure_zero
 from votesync_cli.evidence.votelog.custom_run import CustomRun
+from votesync_cli.evidence.votelog.downtimes import FOREVER, Downtime
 from votesync_cli.evidence.votelog.events import Ballot, Event, LogReader, Members, RoundEvent, Start
 from votesync_cli.evidence.votelog.rounds import RoundTrace, RoundView, assemble_rounds
 from votesync_cli.jsonlines import parse_json_lines
@@ -54,31 +55,20 @@ class SentMessage:
         return f"{self.session}:{self.seq}"
 
 
-class ManualStop(NamedTuple):
-    """A recorded `kill`, `stop` or `restart`. `until` is when the next command started that node, or None if none did."""
-
-    t: int
-    until: int | None
-    node: int
-    command: str
-    was_down: bool = False  # no command had started the node since the last one
-
-
 @dataclass(slots=True)
 class Recording:
     """All evidence of a run. Events are sorted by time, and those of a node are also in the order of its log.
 
-    `base` is the start of the axis in Unix microseconds, or None without vote logs. `paused` lists (start, end, node) for nodes
-    that were paused, and `stops` when they were killed or stopped, which no node can log. `rounds` are the rows that `tail`
-    shows, `traces` the events behind them by round.
+    `base` is the start of the axis in Unix microseconds, or None without vote logs. `observed` has the downtimes that were
+    seen from outside, since no node can log that it is killed or paused. `rounds` are the rows that `tail` shows, `traces` the
+    events behind them by round.
     """
 
     events: list[Event] = field(default_factory=list)
     sent: dict[tuple[str, int], SentMessage] = field(default_factory=dict)
     wall_clock_events: int = 0
     base: int | None = None
-    paused: list[tuple[int, int, int]] = field(default_factory=list)
-    stops: list[ManualStop] = field(default_factory=list)
+    observed: Sequence[Downtime] = ()
     traces: dict[int, RoundTrace] = field(default_factory=dict)
     rounds: list[RoundView] = field(default_factory=list)
     members: Sequence[int] = ()  # nodes that count even if they logged nothing
@@ -317,37 +307,23 @@ def _list_chaos_actions(fault: ChaosFault, base: int) -> Iterator[ManualAction]:
             yield ManualAction(t, (base + t) / 1e6, command, name, fault)
 
 
-def find_stops(actions: Iterable[ManualAction], base: int | None) -> list[ManualStop]:
-    """Return each command that ended the process of a node."""
-    stops: list[ManualStop] = []
-    unfinished: dict[int, int] = {}  # the index of the stop, by node
+def list_commanded_downtimes(actions: Iterable[ManualAction], base: int | None) -> list[Downtime]:
+    """Return the time from each command that stopped or paused a node to the next command on that node."""
+    downtimes: list[Downtime] = []
+    unfinished: dict[int, int] = {}  # the index of the downtime, by node
     for action in actions:
         t = action.time_on_axis(base)
         node = action.node
         if node is None:
             continue
-        if was_down := node in unfinished:
-            index = unfinished.pop(node)
-            stops[index] = stops[index]._replace(until=t)
+        if (index := unfinished.get(node)) is not None:
+            if downtimes[index].command == action.command == "pause":
+                continue
+            downtimes[index] = downtimes[index]._replace(end=t)
+            del unfinished[node]
         if action.command == "restart":
-            stops.append(ManualStop(t, t, node, action.command))
-        elif action.command in ("kill", "stop"):
-            unfinished[node] = len(stops)
-            stops.append(ManualStop(t, None, node, action.command, was_down))
-    return stops
-
-
-def find_downtimes(actions: Iterable[ManualAction], base: int | None, end: int) -> list[tuple[int, int, int]]:
-    """Return (start, end, node) for each pause. Any other action on that node ends it, and otherwise it lasts until `end`."""
-    intervals = []
-    down_since: dict[int, int] = {}
-    for action in actions:
-        t = action.time_on_axis(base)
-        node = action.node
-        if node is None:
-            continue
-        if action.command == "pause":
-            down_since.setdefault(node, t)
-        elif node in down_since:
-            intervals.append((down_since.pop(node), t, node))
-    return intervals + [(t, max(t, end), node) for node, t in down_since.items()]
+            downtimes.append(Downtime(node, t, t, action.command))
+        elif action.command in ("kill", "stop", "pause"):
+            unfinished[node] = len(downtimes)
+            downtimes.append(Downtime(node, t, FOREVER, action.command))
+    return downtimes

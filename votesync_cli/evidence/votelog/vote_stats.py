@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from bisect import bisect_left
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from math import inf
+from operator import itemgetter
 from typing import NamedTuple
 
-from votesync_cli.evidence.votelog.downtimes import MemberList, find_node_downtimes, find_voters, list_members
+from votesync_cli.evidence.votelog.downtimes import FOREVER, MemberList, find_voters
 from votesync_cli.evidence.votelog.elections import find_elections
-from votesync_cli.evidence.votelog.events import Event, Leader, Start, StepDown, Stop
-from votesync_cli.evidence.votelog.lost_nodes import LostNodes
+from votesync_cli.evidence.votelog.events import Event, Leader, Start, StepDown
+from votesync_cli.evidence.votelog.fault_history import FaultHistory
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.evidence.votelog.rounds import RoundState, RoundTrace, RoundView
 from votesync_cli.evidence.votelog.timing import find_round_span, list_holds
@@ -94,15 +95,14 @@ class VoteStats:
     leaderless: int = 0  # microseconds without a leader
 
 
-def compute_vote_stats(outline: Recording, windows: Iterable[Recording]) -> VoteStats:
+def compute_vote_stats(outline: Recording, history: FaultHistory, windows: Iterable[Recording]) -> VoteStats:
     """Compute the statistics of a run from what happened between its rounds, and from its rounds, a window at a time."""
     stats = VoteStats(nodes=[NodeStats(node) for node in outline.nodes])
     by_node = {row.node: row for row in stats.nodes}
-    member_lists = list_members(outline.events)
     for window in windows:
-        _add_rounds(stats, by_node, window, member_lists)
+        _add_rounds(stats, by_node, window, history.member_lists)
     stats.rounds.sort(key=lambda round_: (round_.start, round_.round))
-    stats.leaderships = list(_end_at_downtimes(list(find_leadership_periods(outline.events)), outline))
+    stats.leaderships = find_leadership_periods(outline.events, history)
     _add_leadership(stats, by_node, outline.events)
     return stats
 
@@ -190,52 +190,39 @@ def _add_leadership(stats: VoteStats, by_node: Mapping[int, NodeStats], events: 
     stats.leaderless += max(0, events[-1].t - led_until)
 
 
-def find_leadership_periods(events: Sequence[Event]) -> Iterator[LeadershipPeriod]:
-    """Yield who led when. A period ends when the leader steps down, stops, is lost by another node, or is succeeded."""
-    leader: Leader | None = None
-    last_seen = 0  # the time of the leader's last event
-    lost = LostNodes()
+def find_leadership_periods(events: Sequence[Event], history: FaultHistory) -> list[LeadershipPeriod]:
+    """Return who led when. A period ends when the leader steps down, goes down, is lost by its peers, or is succeeded."""
+    endings = _list_endings(events, history)
+    periods: list[LeadershipPeriod] = []
+    for leader in (event for event in events if isinstance(event, Leader)):
+        if periods and periods[-1].end > leader.t:
+            if leader.term <= periods[-1].term:
+                continue
+            periods[-1] = _end_period(periods[-1], leader.t, f"node {leader.node} was elected", history.losses[leader.t])
+        own = endings[leader.node]
+        end, why = own[bisect_left(own, (leader.t, ""))]
+        periods.append(LeadershipPeriod(leader.node, leader.term, leader.t, end, why))
+    if periods and periods[-1].end == FOREVER:
+        periods[-1] = _end_period(periods[-1], events[-1].t, RUN_ENDED, history.losses[FOREVER])
+    return periods
+
+
+def _list_endings(events: Iterable[Event], history: FaultHistory) -> Mapping[int, list[tuple[int, str]]]:
+    """Return for each node when it would have stopped leading, and why, in the order of time."""
+    endings = defaultdict[int, list[tuple[int, str]]](lambda: [(FOREVER, RUN_ENDED)])
     for event in events:
-        if leader is not None and (why := _find_end_reason(leader, event)):
-            if why == CONNECTION_LOST or (leader.node in lost.since and isinstance(event, Leader)):
-                end = lost.since.get(leader.node, last_seen)
-                yield LeadershipPeriod(leader.node, leader.term, leader.t, end, CONNECTION_LOST)
-            else:
-                yield LeadershipPeriod(leader.node, leader.term, leader.t, event.t, why)
-            leader = None
-        if isinstance(event, Leader) and (leader is None or event.term > leader.term):
-            leader = event
-        if leader is not None and event.node == leader.node:
-            last_seen = event.t
-        lost.apply(event)
-    if leader is not None:
-        why = CONNECTION_LOST if leader.node in lost.since else RUN_ENDED
-        yield LeadershipPeriod(leader.node, leader.term, leader.t, lost.since.get(leader.node, events[-1].t), why)
+        if isinstance(event, StepDown):
+            endings[event.node].append((event.t, event.reason or "it stepped down"))
+    for downtime in history.downtimes:
+        if downtime.kind == "down":
+            endings[downtime.node].append((downtime.start, "it stopped" if downtime.is_orderly else CONNECTION_LOST))
+    for own in endings.values():
+        own.sort(key=itemgetter(0))
+    return endings
 
 
-def _end_at_downtimes(periods: Sequence[LeadershipPeriod], outline: Recording) -> Iterator[LeadershipPeriod]:
-    """Yield the periods, with the recorded time for a leader that was killed together with the nodes that would notice."""
-    end = outline.events[-1].t if outline.events else 0
-    kills = [each for each in find_node_downtimes(outline, end) if each.command in ("kill", "stop")]
-    for index, period in enumerate(periods):
-        next_start = periods[index + 1].start if index + 1 < len(periods) else inf
-        times = (kill.start for kill in kills if kill.node == period.node and period.start <= kill.start < next_start)
-        killed_at = next(times, None)
-        if killed_at is not None and period.why in (CONNECTION_LOST, RUN_ENDED):
-            yield period._replace(end=killed_at, why=CONNECTION_LOST)
-        else:
-            yield period
-
-
-def _find_end_reason(leader: Leader, event: Event) -> str:
-    """Return why this event ends the leadership, or an empty string if it does not."""
-    match event:
-        case Leader() if event.term > leader.term:
-            return f"node {event.node} was elected"
-        case StepDown(node=leader.node):
-            return event.reason or "it stepped down"
-        case Stop(node=leader.node):
-            return "it stopped"
-        case Start(node=leader.node):
-            return CONNECTION_LOST
-    return ""
+def _end_period(period: LeadershipPeriod, t: int, why: str, lost_since: Mapping[int, int]) -> LeadershipPeriod:
+    """End a period at a time, or earlier if its leader had been lost by then."""
+    if period.node in lost_since:
+        return period._replace(end=lost_since[period.node], why=CONNECTION_LOST)
+    return period._replace(end=t, why=why)

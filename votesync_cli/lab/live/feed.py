@@ -33,16 +33,14 @@ from typing import Any, NamedTuple
 from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.evidence.votelog.clocks import Clocks, measure_zero
 from votesync_cli.evidence.votelog.cluster_state import ClusterState, ProcessState
-from votesync_cli.evidence.votelog.downtimes import RECORDING_DELAY_US
+from votesync_cli.evidence.votelog.downtimes import FOREVER, Downtime, LostNodes
 from votesync_cli.evidence.votelog.events import Election, Event, Members, PeerDown, RoundEvent, Start, State, Vote, Written
-from votesync_cli.evidence.votelog.lost_nodes import LostNodes
 from votesync_cli.evidence.votelog.recording import (
     ManualAction,
-    ManualStop,
     Recording,
     build_recording,
     clock_offset,
-    find_stops,
+    list_commanded_downtimes,
 )
 from votesync_cli.evidence.votelog.rounds import RoundTrace
 from votesync_cli.lab.live.custom_feed import ExchangeFeed, select_recent_rows
@@ -342,9 +340,7 @@ class RoundFeed:
         assert self.origin is not None
         last = int(self.builder.built_until) + 1  # one more, so that what has just ended does not count as open
         recording = self._make_recording(event for event in (*self._events, *self._last_events.values()) if event.t <= last)
-        # The bands come from the frames that the ring shows, since a node may be frozen or killed without a recorded command.
-        recording.paused = [(start, end or last, node) for start, end, node in self._list_process_spans("paused")]
-        recording.stops = self._list_stops()
+        recording.observed = self._list_observed_downtimes()
         diagram = draw_rounds(recording, {}, self.origin, last)
         before = describe_between_rounds(self.diagram)
         diagram.has_votes = self.exchanges is None
@@ -352,28 +348,20 @@ class RoundFeed:
         after = describe_between_rounds(diagram)
         return after if after != before else None
 
-    def _list_process_spans(self, process: ProcessState) -> list[tuple[int, int | None, int]]:
-        """Return (start, end, node) for each time in which a process was in this state. One that still is has no end."""
-        spans: list[tuple[int, int | None, int]] = []
-        since: dict[int, int] = {}
+    def _list_observed_downtimes(self) -> list[Downtime]:
+        """Return the recorded commands that ended a process, and each other time in which the ring shows one paused or down."""
+        stops = [each for each in list_commanded_downtimes(self._manual_actions, self._base) if each.kind == "down"]
+        shown = []
+        unfinished: dict[int, Downtime] = {}
         for frame in self.builder.states.frames:
             t = frame.t + (self.origin or 0)
             for number, node in frame.content["nodes"].items():
-                if node["process"] == process:
-                    since.setdefault(number, t)
-                elif number in since:
-                    spans.append((since.pop(number), t, number))
-        return spans + [(start, None, number) for number, start in since.items()]
-
-    def _list_stops(self) -> list[ManualStop]:
-        """Return the recorded commands that ended a process, and a stop without a command for each other time it was down."""
-        recorded = find_stops(self._manual_actions, self._base)
-        observed = []
-        for start, end, node in self._list_process_spans("down"):
-            latest = math.inf if end is None else end + RECORDING_DELAY_US
-            if not any(stop.node == node and start - RECORDING_DELAY_US <= stop.t <= latest for stop in recorded):
-                observed.append(ManualStop(start, end, node, ""))
-        return recorded + observed
+                if number in unfinished and unfinished[number].kind != node["process"]:
+                    shown.append(unfinished.pop(number)._replace(end=t))
+                if node["process"] in ("paused", "down") and number not in unfinished:
+                    unfinished[number] = Downtime(number, t, FOREVER, "pause" if node["process"] == "paused" else "")
+        shown += unfinished.values()
+        return stops + [each for each in shown if not any(map(each.is_effect_of, stops))]
 
     def _store_rows(self, rows: Iterable[list[Any]]) -> None:
         by_round = self.rows | {row[0]: row for row in rows}  # a copy, because other threads read it

@@ -11,7 +11,6 @@ the `Recording`.
 from __future__ import annotations
 
 import itertools
-import sys
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
@@ -20,9 +19,9 @@ from node_runtime.protocol.blocks import render_block
 from node_runtime.protocol.formatting import join_with_and
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.votelog.blocks import Block, FileRound
-from votesync_cli.evidence.votelog.downtimes import find_node_downtimes, list_members
+from votesync_cli.evidence.votelog.downtimes import FOREVER
 from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Leader, Timeout
-from votesync_cli.evidence.votelog.fault_intervals import find_fault_periods
+from votesync_cli.evidence.votelog.fault_history import FaultHistory, build_fault_history
 from votesync_cli.evidence.votelog.incidents import find_majority_losses, list_incidents
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage
 from votesync_cli.evidence.votelog.rounds import Proposal, RoundTrace
@@ -172,18 +171,18 @@ def build_explanation(
         hold = _find_hold(trace, file_round.block if file_round else None)
         steps += _round_steps(trace, hold)
     successor = _find_successor(recording, trace)
+    history = build_fault_history(recording)
     faults: tuple[str, ...] = ()
     if steps:
         start = min(step.t for step in steps)
         end = max((step.t for step in steps if step.kind != "vote"), default=start)
         if successor is not None:
             end = max(end, successor.t)
-        steps += _disruption_steps(recording, start, end)
-        periods = find_fault_periods(recording, start, end)
-        faults = tuple(dict.fromkeys(period.title for period in periods if period.start < period.end or start == end))
+        steps += _disruption_steps(recording, history, start, end)
+        faults = tuple(dict.fromkeys(period.title for period in history.faults if period.start < end and start < period.end))
     steps.sort(key=lambda step: (step.t, STEP_ORDER.index(step.kind)))
 
-    waits = tuple(_list_waits(message, trace, hold, recording))
+    waits = tuple(_list_waits(message, trace, hold, recording, history))
     why = list(_describe_position(round_number, file_round, message))
     if trace:
         why += _describe_decision(trace, hold, file_round, min((step.t for step in steps), default=0))
@@ -293,12 +292,12 @@ def _describe_vote(cast: CastVote, proposal: Proposal) -> str:
     return text
 
 
-def _disruption_steps(recording: Recording, start: int, end: int) -> Iterator[ExplainedStep]:
+def _disruption_steps(recording: Recording, history: FaultHistory, start: int, end: int) -> Iterator[ExplainedStep]:
     """Yield the elections, the nodes out of service and the changes of faults that may have delayed the round."""
     for event in recording.events:
         if start <= event.t <= end and isinstance(event, ClusterEvent) and event.is_news and event.past:
             yield ExplainedStep(event.t, "happening", event.node, event.fill(event.past))
-    for downtime in find_node_downtimes(recording, sys.maxsize):
+    for downtime in history.downtimes:
         is_known = downtime.command or (downtime.is_dated and downtime.start < start)  # otherwise an event above tells of it
         if not is_known or downtime.command == "remove" or downtime.start > end or downtime.end < start:
             continue
@@ -327,13 +326,15 @@ def _list_stages(message: SentMessage | None, trace: RoundTrace | None, hold: Tu
     return [(name, t) for name, t in stages if t is not None]
 
 
-def _list_waits(message: SentMessage | None, trace: RoundTrace | None, hold: TurnHold | None, run: Recording) -> Iterator[Wait]:
+def _list_waits(
+    message: SentMessage | None, trace: RoundTrace | None, hold: TurnHold | None, run: Recording, history: FaultHistory
+) -> Iterator[Wait]:
     """Yield the time between consecutive stages, each with a reason."""
     logged = _list_stages(message, trace, hold)
     # A stage may be logged after a later one. It counts as no later than that, so that the waits add up to the whole time.
     timed = [(name, min(t for _, t in logged[index:])) for index, (name, _) in enumerate(logged)]
-    incidents = list_incidents(find_fault_periods(run), find_node_downtimes(run, sys.maxsize))
-    losses = list(find_majority_losses(incidents, list_members(run.events), sys.maxsize))
+    incidents = list_incidents(history.faults, history.downtimes)
+    losses = list(find_majority_losses(incidents, history.member_lists, FOREVER))
     for (before, start), (name, end) in itertools.pairwise(timed):
         lacks_majority = 2 * sum(max(0, min(end, loss.end) - max(start, loss.start)) for loss in losses) > end - start
         kinds = Timeout if lacks_majority else (Leader, Timeout)  # an election then only ended the wait

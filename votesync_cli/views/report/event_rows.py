@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
 from votesync_cli.cluster.project.node_names import NodeNames
-from votesync_cli.evidence.votelog.downtimes import Downtime, date_action
+from votesync_cli.evidence.votelog.downtimes import RECORDING_DELAY_US, Downtime
 from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Refused, Vote
 from votesync_cli.evidence.votelog.recording import ManualAction
 from votesync_cli.evidence.votelog.wording import merge_reports
@@ -41,7 +41,18 @@ def manual_action_rows(
             text = f"{what}, {'by chaos' if action.fault else 'manually'}"
             if action.fault and chaos_start is not None:
                 text += f" at {action.ts - chaos_start:.2f} s of its schedule"
-            yield EventRow(date_action(action, base, downtimes), action.command, severity, text)
+            yield EventRow(_date_action(action, base, downtimes), action.command, severity, text)
+
+
+def _date_action(action: ManualAction, base: int | None, downtimes: Iterable[Downtime]) -> int:
+    """Return when a command took effect. It is recorded once it has finished, so the logs may show its effect earlier."""
+    recorded = action.time_on_axis(base)
+    is_remedy = action.command in ("start", "unpause")
+    own = [each for each in downtimes if each.node == action.node and (is_remedy or each.command == action.command)]
+    starts = {each.start for each in own}
+    effects = {each.end for each in own} - starts if is_remedy else starts
+    nearest = min(effects, key=lambda t: abs(t - recorded), default=recorded)
+    return nearest if 0 < recorded - nearest < RECORDING_DELAY_US else recorded
 
 
 def event_rows(logged: Sequence[Event]) -> Iterator[EventRow]:

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.evidence.reading.own_lines import OwnLine
-from votesync_cli.evidence.votelog.downtimes import Addition, find_additions, list_members
+from votesync_cli.evidence.votelog.downtimes import Addition, find_additions
 from votesync_cli.evidence.votelog.events import Event, Leader, Start
 from votesync_cli.evidence.votelog.incidents import FaultSpan, Incident, find_incidents
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
@@ -193,14 +193,14 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
     base = recording.base or 0
     first_times = _list_first_times(evidence)
     busy = _find_busy_time(stats, client_stats) or (min(first_times, default=0),) * 2
-    incidents, run_end = find_incidents(recording, actions, busy[1], evidence.names)
-    member_lists = list_members(recording.events)
+    incidents, run_end = find_incidents(recording, evidence.scan.history, actions, busy[1], evidence.names)
+    member_lists = evidence.scan.history.member_lists
     additions = find_additions(member_lists, run_end)
     repairs = find_repairs(recording.events)
     start, end = _find_shown_time(recording.events, busy, incidents, [*additions, *repairs])
     origin = min([start, *first_times])
     acks = list(zip(client_stats.acks, client_stats.waits, strict=True))
-    outages = find_outages(stats, acks, incidents, recording.events, run_end)
+    outages = find_outages(stats, acks, incidents, recording.events, member_lists, run_end)
     end = max([end, *(outage.end for outage in outages)])
     covers_file = not evidence.has_other_runs and not min(evidence.scan.rounds_by_offset, default=0)
     facts = RunFacts(origin, busy, stats, evidence.clients, incidents, member_lists, outages, additions, repairs, covers_file)

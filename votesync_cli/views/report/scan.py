@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 
+from votesync_cli.evidence.votelog.fault_history import FaultHistory, build_fault_history
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.evidence.votelog.timing import RoundSpan
 from votesync_cli.evidence.votelog.vote_stats import VoteStats, compute_vote_stats
@@ -13,8 +14,9 @@ from votesync_cli.views.report.highlights import Reason, find_failures
 
 @dataclass(slots=True)
 class RoundScan:
-    """The statistics of the votes, what went wrong in which round, and the number of the round at each offset in the file."""
+    """The faults, the statistics of the votes, what went wrong in which round, and the round at each offset in the file."""
 
+    history: FaultHistory
     stats: VoteStats = field(default_factory=VoteStats)
     failures: list[tuple[int, Reason]] = field(default_factory=list)
     rounds_by_offset: dict[int, int] = field(default_factory=dict)
@@ -27,7 +29,7 @@ class RoundScan:
 
 def scan_rounds(outline: Recording, windows: Iterable[Recording]) -> RoundScan:
     """Summarize the windows of a run. `outline` has what happened between the rounds."""
-    scan = RoundScan()
+    scan = RoundScan(build_fault_history(outline))
 
     def record_details() -> Iterator[Recording]:
         for window in windows:
@@ -36,5 +38,5 @@ def scan_rounds(outline: Recording, windows: Iterable[Recording]) -> RoundScan:
             scan.rounds_by_offset |= window.rounds_by_offset
             yield window
 
-    scan.stats = compute_vote_stats(outline, record_details())
+    scan.stats = compute_vote_stats(outline, scan.history, record_details())
     return scan

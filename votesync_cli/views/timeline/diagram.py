@@ -12,10 +12,10 @@ from typing import Any, NamedTuple
 
 from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.evidence.votelog.activity import PeerMessage, PrintedLine
-from votesync_cli.evidence.votelog.downtimes import Downtime, find_node_downtimes
+from votesync_cli.evidence.votelog.downtimes import Downtime
 from votesync_cli.evidence.votelog.elections import find_elections
 from votesync_cli.evidence.votelog.events import Event, Follow, RoundEvent, Voted
-from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod, find_fault_intervals, find_fault_periods
+from votesync_cli.evidence.votelog.fault_history import FaultPeriod, build_fault_history
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage
 from votesync_cli.evidence.votelog.rounds import Proposal, RoundTrace
 from votesync_cli.evidence.votelog.timing import (
@@ -406,22 +406,23 @@ class _DiagramBuilder:
                     self._add_arrow("elects", voter, _Endpoint(win.node, win.t, win))
 
     def _add_bands(self) -> None:
+        history = build_fault_history(self._recording)
         bands = self._diagram.bands
-        for interval in find_fault_intervals(self._recording, self._start, self._end):
-            start, end = self._clip(interval.start, interval.end)
-            lane = self._lanes[interval.node]
-            bands.append(Band(lane, start, end, interval.kind, interval.text, interval.fault.links, interval.is_open))
-        for period in find_fault_periods(self._recording, self._start, self._end + 1):
-            if period.start <= self._end:
-                start, end = self._clip(period.start, period.end)
-                ending = "open" if period.end > self._end else period.ending  # as far as the diagram goes
-                self._diagram.faults.append(period._replace(start=start, end=end, ending=ending))
-        run_end = max([self._end, *(event.t for event in self._recording.events[-1:])])
-        for down in find_node_downtimes(self._recording, run_end):
-            if down.start <= self._end and down.end >= self._start and down.node in self._lanes:
-                start, end = self._clip(down.start, down.end)
-                is_open = down.is_open or (down.kind == "paused" and down.end > self._end)  # no event would end it
-                bands.append(Band(self._lanes[down.node], start, end, down.kind, down.describe(), (), is_open, down))
+        for period in filter(self._overlaps, history.node_faults):
+            start, end = self._clip(period.start, period.end)
+            rule = period.fault
+            bands.append(Band(self._lanes[period.nodes[0]], start, end, rule.name, str(rule), rule.links, period.is_open))
+        for period in filter(self._overlaps, history.faults):
+            start, end = self._clip(period.start, period.end)
+            ending = "open" if period.end > self._end else period.ending  # as far as the diagram goes
+            self._diagram.faults.append(period._replace(start=start, end=end, ending=ending))
+        for down in filter(self._overlaps, history.downtimes):
+            start, end = self._clip(down.start, down.end)
+            is_open = down.is_open or (down.kind == "paused" and down.end > self._end)  # no event would end it
+            bands.append(Band(self._lanes[down.node], start, end, down.kind, down.describe(), (), is_open, down))
+
+    def _overlaps(self, period: FaultPeriod | Downtime) -> bool:
+        return period.start <= self._end and period.end >= self._start
 
     def _clip(self, start: int, end: int) -> tuple[int, int]:
         """Return the part of a period that the diagram covers, in its times."""

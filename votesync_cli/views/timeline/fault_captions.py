@@ -67,7 +67,7 @@ def describe_own_faults(node: int, state: ClusterState) -> str:
 
 def find_begun_faults(before: ClusterState, after: ClusterState) -> list[ActiveFault]:
     """Return the faults of a state that have begun since an earlier state."""
-    return [fault for fault in after.faults if fault.number > before.fault_history.begun_count]
+    return [fault for fault in after.faults if fault.number > before.fault_changes.begun_count]
 
 
 def describe_fault_changes(before: ClusterState, after: ClusterState) -> Iterator[str]:
@@ -80,9 +80,9 @@ def describe_fault_changes(before: ClusterState, after: ClusterState) -> Iterato
         if fault not in begun:
             has = "has" if len(fault.nodes) == 1 else "have"
             yield f"{format_nodes(sorted(fault.nodes))} still {has} a fault: {fault.rule.title}"
-    ended = {*after.fault_history.ended} - {old.injection for fault in begun for old in fault.replaces}
+    ended = {*after.fault_changes.ended} - {old.injection for fault in begun for old in fault.replaces}
     gone = [fault for fault in _subtract_faults(before, after) if fault.rule.injection in ended]
-    expired = [fault for fault in gone if fault.rule.injection in after.fault_history.expired]
+    expired = [fault for fault in gone if fault.rule.injection in after.fault_changes.expired]
     if healed := [fault for fault in gone if fault not in expired]:
         yield _name_faults(healed, "is healed", "are healed")
     if expired:

@@ -217,7 +217,7 @@ class MomentFinder:
         for number in captions.changed_processes(before, after):
             nodes[number] = replace(nodes.get(number, NodeState()), process=after.nodes[number].process)
         state = replace(
-            before, nodes=nodes, faults=after.faults, stored_faults=after.stored_faults, fault_history=after.fault_history
+            before, nodes=nodes, faults=after.faults, stored_faults=after.stored_faults, fault_changes=after.fault_changes
         )
         return state if captions.describe_change(before, state) else None
 

@@ -7,9 +7,8 @@ import pytest
 from tests.support.pages import page_data
 from tests.support.run_builders import FakeCluster
 from votesync_cli.evidence.votelog.blocks import RoundQuery, find_round, parse_file_rounds
-from votesync_cli.evidence.votelog.downtimes import find_node_downtimes
 from votesync_cli.evidence.votelog.events import RoundEvent
-from votesync_cli.evidence.votelog.fault_intervals import find_fault_periods
+from votesync_cli.evidence.votelog.fault_history import build_fault_history
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.views.explain.explanation import build_explanation
 from votesync_cli.views.explain.lookup import explain_place
@@ -61,8 +60,7 @@ def test_windows_have_the_rounds_and_statistics_of_the_whole_run(index, whole):
     windows = windows_of(index, 61)
     assert [view for window in windows for view in window.rounds] == whole.rounds
     assert scan_rounds(index.read_outline(), windows) == scan_rounds(whole, [whole])
-    assert find_fault_periods(index.read_outline()) == find_fault_periods(whole)
-    assert find_node_downtimes(index.read_outline(), 0) == find_node_downtimes(whole, 0)
+    assert build_fault_history(index.read_outline()) == build_fault_history(whole)
     assert [number for rounds in index.split_rounds() for number in rounds if number in whole.traces] == sorted(whole.traces)
 
 

@@ -4,9 +4,9 @@ import pytest
 
 from tests.support.pages import page_data
 from tests.support.run_builders import FakeCluster
-from votesync_cli.evidence.votelog.downtimes import find_node_downtimes
+from votesync_cli.evidence.votelog.downtimes import FOREVER
 from votesync_cli.evidence.votelog.events import LogReader
-from votesync_cli.evidence.votelog.fault_intervals import find_fault_periods
+from votesync_cli.evidence.votelog.fault_history import build_fault_history
 from votesync_cli.evidence.votelog.vote_stats import find_leadership_periods
 from votesync_cli.lab.live.feed import MAX_WAIT, RoundFeed
 from votesync_cli.views.report.event_rows import event_rows
@@ -50,10 +50,11 @@ REPORTS = [(lose, REPORTED_AT), (close, END), (lose_and_connect, END), (lose_aft
 @pytest.mark.parametrize(("report", "alive_until"), REPORTS)
 def test_the_downtime_the_fault_and_the_leadership_agree_on_when_a_node_was_lost(report, alive_until):
     recording = make_run(report).recording()
-    down_since = [downtime.start for downtime in find_node_downtimes(recording, END)]
+    history = build_fault_history(recording)
+    down_since = [downtime.start for downtime in history.downtimes]
     assert down_since == ([] if alive_until == END else [alive_until])
-    assert [period.end for period in find_fault_periods(recording)] == [alive_until]
-    assert [period.end for period in find_leadership_periods(recording.events)] == [alive_until]
+    assert [period.end for period in history.faults] == [FOREVER if alive_until == END else alive_until]
+    assert [period.end for period in find_leadership_periods(recording.events, history)] == [alive_until]
 
 
 @pytest.mark.parametrize(("report", "alive_until"), REPORTS)

@@ -7,6 +7,7 @@ import pytest
 from tests.support import snapshots
 from tests.support.run_builders import FakeCluster, sample_run
 from votesync_cli.evidence.votelog.blocks import RoundQuery, find_round
+from votesync_cli.evidence.votelog.downtimes import Downtime
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.evidence.votelog.text import format_duration
 from votesync_cli.views.explain.explanation import Explanation, build_explanation
@@ -112,7 +113,7 @@ def test_the_writer_and_the_granting_node_are_named():
 def test_a_manually_paused_writer_is_named():
     recording = sample_run().recording()
     stalled = recording.traces[4].timeouts[0].t
-    recording.paused = [(stalled - 250_000, stalled + 1_000_000, 3), (0, 1, 2)]
+    recording.observed = [Downtime(3, stalled - 250_000, stalled + 1_000_000, "pause"), Downtime(2, 0, 1, "pause")]
     explanation = build_explanation("r4", recording, recording.traces[4], None, None)
     assert [step.text for step in explanation.steps if step.kind == "happening"] == ["node 3 was paused, for 1.25s"]
 

@@ -12,10 +12,10 @@ from tests.support.verify_builders import write_history
 from votesync_cli.cluster.project.node_names import NUMBERED
 from votesync_cli.commands.report import compute_report
 from votesync_cli.evidence.reading.finders import find_recorded_evidence
-from votesync_cli.evidence.votelog.downtimes import Downtime
-from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod
+from votesync_cli.evidence.votelog.downtimes import FOREVER, Downtime
+from votesync_cli.evidence.votelog.fault_history import FaultPeriod, build_fault_history
 from votesync_cli.evidence.votelog.incidents import list_incidents
-from votesync_cli.evidence.votelog.recording import find_downtimes, parse_manual_actions
+from votesync_cli.evidence.votelog.recording import list_commanded_downtimes, parse_manual_actions
 from votesync_cli.evidence.votelog.vote_stats import find_leadership_periods
 from votesync_cli.verify.history import read_histories
 from votesync_cli.views.report import tables
@@ -60,7 +60,8 @@ def test_a_dead_leader_leads_until_another_node_loses_contact():
     maker.log_event(1, "peer_down", peer=0, reason="connection lost")
     maker.log_event(1, "election", after=400_000, term=2, pre=False)
     maker.log_event(1, "leader", term=2, votes=[1, 2, 3], took_us=900)
-    first, second = find_leadership_periods(maker.recording().events)
+    recording = maker.recording()
+    first, second = find_leadership_periods(recording.events, build_fault_history(recording))
     assert (first.end, first.why) == (lost, "the connection was lost")
     assert second.node == 1
 
@@ -102,10 +103,10 @@ def test_manual_actions_are_listed_and_a_pause_lasts_until_unpause():
     actions = parse_manual_actions([*(json.dumps(row).encode() for row in rows), b"torn {"])
     events, paused = (
         manual_action_rows(actions, 1_000_000_000, (), NUMBERED),
-        find_downtimes(actions, 1_000_000_000, 1_100_000_000),
+        list_commanded_downtimes(actions, 1_000_000_000),
     )
     assert [(event.t, event.kind) for event in events] == [(500_000, "pause"), (2_000_000, "unpause"), (1_003_000_000, "pause")]
-    assert paused == [(500_000, 2_000_000, 2), (1_003_000_000, 1_100_000_000, 0)]
+    assert paused == [Downtime(2, 500_000, 2_000_000, "pause"), Downtime(0, 1_003_000_000, FOREVER, "pause")]
 
 
 def test_events_before_the_cluster_was_recreated_are_ignored():

@@ -8,7 +8,7 @@ import pytest
 from node_runtime.protocol.faults import FaultRule, Injection
 from tests.support.run_builders import FakeCluster
 from votesync_cli.evidence.votelog.downtimes import Downtime, MemberList
-from votesync_cli.evidence.votelog.fault_intervals import FaultPeriod
+from votesync_cli.evidence.votelog.fault_history import FaultPeriod
 from votesync_cli.evidence.votelog.incidents import find_majority_losses, list_incidents
 from votesync_cli.evidence.votelog.outages import Outage, find_outages
 from votesync_cli.evidence.votelog.recording import ChaosFault
@@ -166,7 +166,7 @@ def test_a_message_that_waits_while_others_are_written_is_no_outage(tmp_path):
 
 def test_a_message_that_waits_behind_an_older_one_is_an_outage():
     rounds = [SimpleNamespace(start=0, end=3 * SECOND, duration_us=3 * SECOND, is_write_logged=True, messages=1)]
-    outages = find_outages(VoteStats(rounds, [], []), [(8 * SECOND, 7 * SECOND)], [], [], 9 * SECOND)
+    outages = find_outages(VoteStats(rounds, [], []), [(8 * SECOND, 7 * SECOND)], [], [], [], 9 * SECOND)
     assert [(each.start, each.end) for each in outages] == [(0, 3 * SECOND), (3 * SECOND, 8 * SECOND)]
 
 

@@ -7,8 +7,8 @@ from node_runtime.protocol.votelog import encode
 from tests.support.pages import page_data
 from tests.support.run_builders import FakeCluster
 from votesync_cli.errors import CommandFailed
+from votesync_cli.evidence.votelog.downtimes import FOREVER, Downtime
 from votesync_cli.evidence.votelog.events import LogReader
-from votesync_cli.evidence.votelog.recording import ManualStop
 from votesync_cli.lab.demo.scenarios import SCENARIOS
 from votesync_cli.lab.live.lesson import plan_lesson
 from votesync_cli.views.timeline.election_messages import REFUSAL_LABELS
@@ -112,7 +112,7 @@ def test_a_recorded_page_knows_of_a_kill_after_which_the_node_never_started():
     maker.kill(2)
     maker.round(0)
     recording = maker.recording()
-    recording.stops = [ManualStop(killed_at, None, 2, "kill")]
+    recording.observed = [Downtime(2, killed_at, FOREVER, "kill")]
     _, frame = page_data(maker, recording)["states"]["frames"][-1]
     assert frame["headline"] == "Node 2 is down."
 

@@ -13,7 +13,7 @@ from rich.console import Console
 from tests.support import snapshots
 from tests.support.pages import page_data
 from tests.support.run_builders import FakeCluster, sample_run, verdict_rows
-from votesync_cli.evidence.votelog.recording import ManualStop
+from votesync_cli.evidence.votelog.downtimes import Downtime
 from votesync_cli.views.explain.explanation import build_explanation
 from votesync_cli.views.terminal import UNLIMITED_WIDTH
 from votesync_cli.views.timeline.axis import Axis
@@ -143,7 +143,8 @@ def test_a_fault_is_healed_in_the_diagram_before_the_vote_that_it_has_delayed():
 
 def test_a_manually_paused_node_has_a_band():
     recording = sample_run().recording()
-    recording.paused = [(recording.events[0].t + 10_000, recording.events[0].t + 30_000, 3), (0, 1, 2)]
+    start = recording.events[0].t
+    recording.observed = [Downtime(3, start + 10_000, start + 30_000, "pause"), Downtime(2, 0, 1, "pause")]
     (band,) = [band for band in draw_timeline(recording).bands if band.kind == "paused"]
     assert (band.lane, band.start, band.end) == (3, 10_000, 30_000)
 
@@ -350,8 +351,7 @@ def test_a_kill_or_pause_that_reaches_beyond_the_chosen_rounds_keeps_its_time_an
     maker.now += 32_000_000
     maker.start(3)
     recording = maker.recording()
-    recording.stops = [ManualStop(killed_at, maker.now, 3, "kill")]
-    recording.paused = [(killed_at, killed_at + 9_000_000, 4)]
+    recording.observed = [Downtime(3, killed_at, maker.now, "kill"), Downtime(4, killed_at, killed_at + 9_000_000, "pause")]
     lines = list(spoken(draw_timeline(recording, DiagramScope(number, number))))
     assert lines[:2] == [
         "at 0.0000 seconds: node 3 was killed 6.00 seconds earlier, for 38.0 seconds",
