@@ -8,7 +8,7 @@ import { notice } from "./control/notice.js";
 import { player } from "./control/player.js";
 import { presenter } from "./control/presenter.js";
 import { server } from "./control/server.js";
-import { listenToServer, ownLinesReceived, verdictReceived } from "./control/stream.js";
+import { lastLinesReceived, listenToServer, ownLinesReceived, verdictReceived } from "./control/stream.js";
 import { welcome } from "./control/welcome.js";
 import { animationOf } from "./model/animation.js";
 import { data, decodeEmbeddedRun, decodeInvitation } from "./model/data.js";
@@ -25,6 +25,7 @@ import { header, showActions, showShareButton } from "./views/header.js";
 import { setUpKeyboard } from "./views/keyboard.js";
 import { lanes } from "./views/lanes.js";
 import { setUpLanesInput } from "./views/lanes-input.js";
+import { showLastLines } from "./views/last-lines.js";
 import { legend } from "./views/legend.js";
 import { logs } from "./views/logs.js";
 import { messageForm } from "./views/message-form.js";
@@ -92,6 +93,7 @@ function drawPage(picture) {
   if (picture) {
     notice.expire(picture);
     lesson.checkProgress(picture);
+    messages.checkProgress(picture);
     drawPicture(picture);
   }
   header.draw(picture);
@@ -114,6 +116,7 @@ function setUpViews() {
     $("raft-title").textContent = seesPeerMessages() ? "Messages" : "What the nodes print";
     document.body.classList.toggle("no-links", !seesPeerMessages());
     $("guide-title").textContent = "Your nodes, in slow motion";
+    showLastLines(data.lastLines);
   }
 }
 
@@ -148,6 +151,7 @@ async function connect(live) {
   player.changed.listen(() => presenter.announce());
   verdictReceived.listen(showVerdict);
   ownLinesReceived.listen((lines) => filePanel.showOwnLines(lines));
+  lastLinesReceived.listen(showLastLines);
   listenToServer(live.cursor);
   setInterval(() => player.requestFrame(), 1000); // a paused page falls further behind, and says so
 }

@@ -1,16 +1,16 @@
 // Messages that are typed on the page, from their sending to their outcome.
 
 import { data } from "../model/data.js";
-import { notice } from "./notice.js";
+import { run } from "../model/run.js";
 import { player } from "./player.js";
 import { presenter } from "./presenter.js";
 import { server } from "./server.js";
 import { welcome } from "./welcome.js";
 
-/** @import { AwaitedEffect } from "./player.js" */
+/** @import { AwaitedEffect, Picture } from "./player.js" */
 
 /** @typedef {{ text: string, node: number | null }} Draft */
-/** @typedef {Draft & { id: string, state: string, round: number | null, reason: string }} PageMessage */
+/** @typedef {Draft & { id: string, state: string, round: number | null, timestamp: number, reason: string }} PageMessage */
 
 const STORAGE_KEY = "votesync-messages";
 
@@ -19,14 +19,28 @@ function readOwnIds() {
   return data.live ? JSON.parse(sessionStorage.getItem(STORAGE_KEY) ?? "[]") : [];
 }
 
+/**
+ * Return the round that has written a message, once the page has it.
+ * @param {PageMessage} message
+ */
+function findRoundOf({ round, timestamp }) {
+  if (round && !data.isCustom) return run.findRound(round);
+  return run.rounds.findLast(({ lines }) => lines.some((line) => line.timestamp === String(timestamp)));
+}
+
 export const messages = {
   /** @type {PageMessage[]} */
   all: [],
   /**
-   * This tab's messages by id, until they are shown as written or their outcome is closed. They outlast a reload.
+   * This tab's messages by id, until they are written or their outcome is closed. They outlast a reload.
    * @type {Map<string, AwaitedEffect | null>}
    */
   own: new Map(readOwnIds().map((id) => [id, null])),
+  /**
+   * The ids of the messages that this tab has seen waiting, until the list of the file has shown them.
+   * @type {Set<string>}
+   */
+  seen: new Set(),
   /**
    * Those to which the server has not answered yet.
    * @type {Draft[]}
@@ -34,7 +48,7 @@ export const messages = {
   unsent: [],
   /**
    * The last message of this tab that was written.
-   * @type {{ round: number, text: string } | null}
+   * @type {PageMessage | null}
    */
   lastWritten: null,
 
@@ -43,10 +57,30 @@ export const messages = {
     return this.all.filter(({ id, reason }) => reason && this.own.has(id));
   },
 
+  /** The messages that are in the file, but not yet in its list on the page, which plays the past first. */
+  get unlisted() {
+    return this.all.filter(({ id, state, reason }) => state === "written" && !reason && this.seen.has(id));
+  },
+
   /** @param {string} id */
   dismiss(id) {
     this.own.delete(id);
+    this.seen.delete(id);
     this.update(this.all);
+  },
+
+  /**
+   * Drop the messages whose lines the list of the file has in this picture.
+   * @param {Picture} picture
+   */
+  checkProgress({ scene, animation, ms }) {
+    const listsAllLines = data.isCustom && scene.kind === "violation";
+    for (const message of this.unlisted) {
+      const round = findRoundOf(message);
+      if (!round || round.number === player.wantedRound) continue;
+      const isListed = round === scene ? ms >= animation.finishedAt : round.start <= scene.start;
+      if (isListed || listsAllLines) this.dismiss(message.id);
+    }
   },
 
   /** @returns {Draft[]} */
@@ -77,14 +111,15 @@ export const messages = {
   /** @param {PageMessage[]} all */
   update(all) {
     this.all = all;
-    for (const { id, state, round, text, reason } of all) {
+    for (const message of all) {
+      const { id, state, reason } = message;
+      if (state === "waiting" || this.own.has(id)) this.seen.add(id);
       if (state === "waiting" || !this.own.has(id)) continue;
       player.stopAwaiting(this.own.get(id) ?? null);
       this.own.set(id, null);
       if (state !== "written" || reason) continue;
       this.own.delete(id);
-      if (round && !data.isCustom) this.showWritten(round, text);
-      else notice.show(`“${text}” is written.`, 8000); // what a custom node calls a round is not known to the page
+      this.showWritten(message);
     }
     sessionStorage.setItem(STORAGE_KEY, JSON.stringify([...this.own.keys()]));
     player.requestFrame();
@@ -92,17 +127,13 @@ export const messages = {
 
   /**
    * Highlight a message that this tab has sent, and play its round.
-   * @param {number} round
-   * @param {string} text
+   * @param {PageMessage} message
    */
-  showWritten(round, text) {
-    this.lastWritten = { round, text };
+  showWritten(message) {
+    this.lastWritten = message;
     const isPresenterPaused = presenter.isFollowed && presenter.view && !presenter.view.playing;
-    if (isPresenterPaused) {
-      notice.show(`The message is written, in round ${round}.`);
-      return;
-    }
-    player.wantedRound = round;
+    if (isPresenterPaused || data.isCustom) return; // what a custom node calls a round is not known to the page
+    player.wantedRound = message.round;
     player.refresh();
   },
 };

@@ -7,10 +7,12 @@ import { player } from "./player.js";
 /** @import { Picture } from "./player.js" */
 
 const DURATION_MS = 5000;
+const REFUSAL_MS = 8000;
 
 export const notice = {
   text: "",
   timer: 0,
+  isRefusal: false,
   lastMoment: -1, // the start of the newest one when the notice appeared
   summary: "", // of the state of the cluster, if the notice is true only as long as that lasts
 
@@ -23,6 +25,7 @@ export const notice = {
     this.text = text;
     this.lastMoment = run.moments.at(-1)?.start ?? -1;
     this.summary = "";
+    this.isRefusal = false;
     this.timer = setTimeout(() => this.hide(), durationMs);
     player.requestFrame();
   },
@@ -39,6 +42,15 @@ export const notice = {
     this.summary = summary;
   },
 
+  /**
+   * Say why a click has had no effect. That stays true, whatever the page plays meanwhile.
+   * @param {string} reason
+   */
+  showRefusal(reason) {
+    this.show(`That did not work. ${reason}`, REFUSAL_MS);
+    this.isRefusal = true;
+  },
+
   hide() {
     this.text = "";
     player.requestFrame();
@@ -49,7 +61,7 @@ export const notice = {
    * @param {Picture} picture
    */
   expire({ scene, snapshot }) {
-    if (!this.text) return;
+    if (!this.text || this.isRefusal) return;
     const isLaterMoment = data.live && scene.kind !== "round" && scene.start > this.lastMoment;
     if (isLaterMoment || (this.summary && snapshot.summary !== this.summary)) this.hide();
   },

@@ -6,7 +6,6 @@ import { notice } from "./notice.js";
 import { player } from "./player.js";
 import { welcome } from "./welcome.js";
 
-const CONFLICT = 409; // the status of a request that does not fit the state of the cluster
 const NO_EFFECT_MS = 4000; // if an action has changed nothing after this time, the server's reply is shown as the caption
 
 export const server = {
@@ -56,10 +55,9 @@ export const server = {
       });
       const reply = await response.json();
       if (response.ok) return reply;
-      if (response.status === CONFLICT) notice.showAboutPresent(reply.text);
-      else notice.show(reply.text);
+      notice.showRefusal(reply.text);
     } catch {
-      notice.show("The server does not answer. Is `votesync live` still running?");
+      notice.showRefusal("The server does not answer. Is `votesync live` still running?");
     }
     return null;
   },
@@ -69,6 +67,7 @@ export const server = {
    * @param {(string | number)[]} [args]
    */
   async runAction(command, args = []) {
+    notice.hide();
     welcome.end();
     const awaited = player.awaitEffect();
     player.awaitsElectionAfter = command === "split-vote" ? awaited.after : Infinity;

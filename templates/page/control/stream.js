@@ -10,7 +10,7 @@ import { server } from "./server.js";
 import { Signal } from "./signal.js";
 import { welcome } from "./welcome.js";
 
-/** @import { Verdict } from "../model/data.js" */
+/** @import { LastLines, Verdict } from "../model/data.js" */
 
 /**
  * Emitted for each verdict of `verify`.
@@ -23,6 +23,12 @@ export const verdictReceived = new Signal();
  * @type {Signal<[number, string][]>}
  */
 export const ownLinesReceived = new Signal();
+
+/**
+ * Emitted with the last lines of the custom nodes, whenever one of them has printed something.
+ * @type {Signal<LastLines>}
+ */
+export const lastLinesReceived = new Signal();
 
 /** @param {object} content */
 function updateRun(content) {
@@ -51,6 +57,7 @@ export function listenToServer(cursor) {
     violations: (violations) => updateRun({ violations }),
     proof: (content) => verdictReceived.emit(decodeVerdict(content)),
     ownLines: (lines) => ownLinesReceived.emit(lines),
+    lastLines: (lines) => lastLinesReceived.emit(lines),
     messages: (all) => messages.update(all),
     lesson: (step) => lesson.setStep(step),
     view: (view) => presenter.setView(view),

@@ -147,6 +147,7 @@
  * @property {{ question: string, answer: string, evidence: string }[]} answers only for the user's nodes
  */
 
+/** @typedef {Record<string, string[]>} LastLines what each node has printed last, by its name */
 /** @typedef {ReturnType<typeof decodeUpdate>} Update */
 /** @typedef {ReturnType<typeof decodeStates>} StateUpdate */
 
@@ -479,6 +480,8 @@ export const data = {
   path: String(embedded.path ?? ""),
   /** @type {[number, string][]} */
   ownLines: embedded.ownLines ?? [], // the end of a recorded file in the user's own format
+  /** @type {LastLines} */
+  lastLines: embedded.lastLines ?? {},
   /** @type {string[]} */
   notes: embedded.notes,
   /** @type {Record<number, string | undefined>} */

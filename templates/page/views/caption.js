@@ -68,6 +68,7 @@ export const caption = {
   /** @param {Picture | null} picture */
   draw(picture) {
     const urgent = notice.text || server.problem;
+    const isNewRefusal = notice.isRefusal && !$("caption").textContent.includes(notice.text);
     const isLessonLarge = lesson.step && lesson.describes(picture);
     if (isLessonLarge) setText($("say"), lesson.sentence);
     else setText($("say"), (!lesson.step && urgent) || describePicture(picture));
@@ -78,6 +79,7 @@ export const caption = {
     // Above the picture's sentence or the conclusion, a smaller line recalls what the step is about.
     setText($("intro"), step && (!isLessonLarge || lesson.state === "done") ? step.intro : "");
     this.drawLesson(step);
+    if (isNewRefusal) $("caption").scrollIntoView({ block: "nearest" }); // a phone may not show it beside the button
   },
 
   /** @param {LessonStep | null} step */

@@ -60,8 +60,7 @@ function createEntry(round, line, classes) {
     sender && createElement("i", sender),
     createElement("span", line.text),
   ];
-  const own = messages.lastWritten;
-  const isOwn = own?.round === round.number && own.text.startsWith(line.text.replace(/…$/, "")); // it may be shortened
+  const isOwn = line.timestamp === String(messages.lastWritten?.timestamp);
   return createButton(content, () => explainRound(round, line), {
     title: line.number ? `Line ${line.number.toLocaleString("en")}: why is it here?` : "Why is it here?",
     class: joinWords(classes, isOwn && "mine"),
@@ -183,7 +182,7 @@ export const filePanel = {
     const isPlayed = ms < animation.length || !player.roundFilter;
     const lastIndex = scene.kind === "round" ? run.rounds.indexOf(scene) : indexAfter(run.rounds, scene.start) - 1;
     const position = [scene.kind, scene.start, writtenTurns, isPlayed];
-    const key = [...position, messages.lastWritten?.round, message?.line.text, this.height, this.isScrolledBack].join();
+    const key = [...position, messages.lastWritten?.id, message?.line.text, this.height, this.isScrolledBack].join();
     if (key === this.drawnKey && run.scenes === this.drawnScenes) return;
     this.drawnKey = key;
     this.drawnScenes = run.scenes;

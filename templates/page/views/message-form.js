@@ -1,4 +1,4 @@
-// The form for a message, and the list of those that are still waiting or were not confirmed.
+// The form for a message, and the list of those that are not in the list of the file.
 
 import { messages } from "../control/messages.js";
 import { server } from "../control/server.js";
@@ -9,6 +9,8 @@ import { nameNodes } from "../model/words.js";
 import { $, createElement, findElement, setVisible } from "./dom.js";
 
 /** @import { Draft, PageMessage } from "../control/messages.js" */
+
+/** @typedef {Draft & Partial<PageMessage>} ListedMessage */
 
 const MAX_LISTED = 3;
 const MAX_OUTCOMES = 2; // closing one shows an earlier one
@@ -40,6 +42,22 @@ function createOutcomeRow({ id, state, text, reason }) {
   return row;
 }
 
+/**
+ * Return the last messages. Those of others do not displace this tab's.
+ * @param {ListedMessage[]} listed
+ */
+function listLatest(listed) {
+  const isOwn = (/** @type {ListedMessage} */ { id }) => !id || messages.own.has(id) || id === messages.lastWritten?.id;
+  return [...listed.filter((message) => !isOwn(message)), ...listed.filter(isOwn)].slice(-MAX_LISTED);
+}
+
+/** @param {ListedMessage} message */
+function createWaitingRow({ state, text, node }) {
+  const whereabouts = node === null ? "sending" : `waits at ${nameNodes([node])}`;
+  const label = createElement("i", state === "written" ? "written" : whereabouts, { class: state ?? "" });
+  return createElement("li", [label, createElement("span", text)]);
+}
+
 export const messageForm = {
   drawnMembers: "",
   drawnWaiting: "",
@@ -59,7 +77,7 @@ export const messageForm = {
     setVisible($("write"), data.live?.takesMessages && (server.isPresenter || server.guestsMayWrite));
     setVisible(recipient, server.isPresenter && !welcome.isShown);
     this.drawRecipients(run.presentState().members);
-    this.drawWaiting(messages.waiting.slice(-MAX_LISTED), messages.unconfirmed.slice(-MAX_OUTCOMES));
+    this.drawWaiting(listLatest([...messages.unlisted, ...messages.waiting]), messages.unconfirmed.slice(-MAX_OUTCOMES));
   },
 
   /** @param {number[]} members */
@@ -72,19 +90,13 @@ export const messageForm = {
   },
 
   /**
-   * @param {Draft[]} waiting
+   * @param {ListedMessage[]} waiting
    * @param {PageMessage[]} unconfirmed
    */
   drawWaiting(waiting, unconfirmed) {
     const key = JSON.stringify([waiting, unconfirmed]);
     if (key === this.drawnWaiting) return;
     this.drawnWaiting = key;
-    const rows = waiting.map(({ text, node }) =>
-      createElement("li", [
-        createElement("i", node === null ? "sending" : `waits at ${nameNodes([node])}`),
-        createElement("span", text),
-      ]),
-    );
-    $("waiting").replaceChildren(...unconfirmed.map(createOutcomeRow), ...rows);
+    $("waiting").replaceChildren(...unconfirmed.map(createOutcomeRow), ...waiting.map(createWaitingRow));
   },
 };

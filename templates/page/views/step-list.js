@@ -52,6 +52,7 @@ export const stepList = {
 
   /** The list is one stop for Tab, like that of the file. */
   setUp() {
+    new ResizeObserver(() => this.element.scrollTo(0, this.element.scrollHeight)).observe(this.element);
     this.element.addEventListener("keydown", (event) => {
       moveFocusByKey(event, [...this.element.querySelectorAll("button")]);
       if (!event.defaultPrevented) return;

@@ -36,6 +36,7 @@ export function showVerdict(result) {
 /** @param {Verdict} result */
 function openVerdictDetail(result) {
   drawVerdictDetail(result);
+  $("proof").scrollIntoView({ block: "nearest" }); // a phone has it below the ring
   player.nextViolation(); // does nothing if there is none
 }
 

@@ -21,9 +21,9 @@ from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.cluster.engines.context import read_project
 from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.lab.live.command import render_live_page
 from votesync_cli.lab.live.hub import EventHub
-from votesync_cli.lab.live.watch import ClusterWatcher
+from votesync_cli.lab.live.run_page import render_live_page
+from votesync_cli.lab.live.watch import ClusterWatcher, LogFacts
 
 RAFT_WORDS = re.compile(r"\b(raft|term|leader|ballots?|votes?|elections?)\b", re.IGNORECASE)
 MARKUP = '{"type":"<b>ask","text":"</script><img src=x>"}'
@@ -91,7 +91,7 @@ def test_a_students_page_shows_the_rounds_and_the_last_writer_and_nothing_that_n
     (tmp_path / "compose.yml").write_text(json.dumps({"services": {"sync1": node, "sync2": node}}))
     file = native_block(1, "0", 90, "a") + native_block(2, "1", 80, "b") + SEPARATOR + native_block(1, "0", 95, "c")
     options = GlobalOptions(file=tmp_path / "compose.yml")
-    watcher = ClusterWatcher(options, MemoryEngine(), read_project(options), EventHub())
+    watcher = ClusterWatcher(options, MemoryEngine(), read_project(options), EventHub(), LogFacts())
     sentence = "has the lock, and appends the message of its client to the shared file before it releases the lock again"
     watcher.feed.exchanges.add_line(LogLine("cluster_sync_1", sentence, watcher.feed.exchanges.origin / 10**6))
     for seconds in (0, 5):
@@ -129,7 +129,7 @@ def test_a_live_page_drops_the_messages_of_a_file_that_was_overwritten(open_page
     node = {"image": "student", "volumes": ["./shared_data:/shared"]}
     (tmp_path / "compose.yml").write_text(json.dumps({"services": {"sync1": node, "sync2": node}}))
     options = GlobalOptions(file=tmp_path / "compose.yml")
-    watcher = ClusterWatcher(options, MemoryEngine(), read_project(options), EventHub())
+    watcher = ClusterWatcher(options, MemoryEngine(), read_project(options), EventHub(), LogFacts())
     for seconds, file in enumerate([native_block(1, "0", 90, "old") * 2, native_block(1, "0", 95, "new"), b"", b"", b""]):
         rounds = list(parse_file_rounds(io.BytesIO(file)))
         watcher.feed.exchanges.add_file_rounds(rounds, int(time.time() + seconds) * 10**6, starts_over=bool(file))

@@ -95,7 +95,7 @@ def test_a_second_tab_says_why_it_has_no_controls(open_page, server):
     expect(tab.locator("#orders")).to_be_hidden()
 
 
-def test_a_refusal_goes_when_the_picture_gets_another_leader(open_page, made):
+def test_a_notice_about_the_present_goes_when_the_picture_gets_another_leader(open_page, made):
     page = open_page(made.as_uri())
     page.evaluate("""() => {
       const { player, run, notice } = votesync;

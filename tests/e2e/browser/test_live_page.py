@@ -9,9 +9,15 @@ from urllib.request import Request, urlopen
 import pytest
 from playwright.sync_api import expect
 
+from tests.support.cli import votesync
 from tests.support.live_page import DRAWN, PATIENCE, click_action, expect_caption, expect_status, open_as_presenter, serve
 from tests.support.waiting import until
 from votesync_cli import Cluster
+
+WATCH_FOR_GAP = """(text) => {
+  globalThis.hasVanished = false;
+  votesync.player.drawn.listen(() => { hasVanished ||= !document.getElementById('file').textContent.includes(text); });
+}"""
 
 
 @pytest.fixture(scope="module")
@@ -79,6 +85,51 @@ def test_a_guests_message_is_shown_whole(open_page, server):
     shown = guest.locator("#entries span", has_text=text)
     expect(shown).to_be_in_viewport(ratio=1, timeout=PATIENCE)
     assert shown.evaluate("(span) => span.scrollWidth <= span.clientWidth")
+
+
+def test_the_longest_message_that_the_form_accepts_is_shown_whole(page):
+    text = "long ".ljust(int(page.get_attribute("#text", "maxlength")), "x")
+    write(page, text)
+    expect(page.locator("#entries .mine span")).to_have_text(text)
+
+
+def test_a_phone_shows_three_lines_of_the_file_beside_the_form_and_the_result(open_page, server):
+    guest = open_page(server["guests"], 390, 664)
+    guest.locator("#watch").dispatch_event("click")
+    expect(guest.locator("#proof")).to_be_visible()
+    assert guest.locator("#entries").bounding_box()["height"] >= 3 * 28
+    assert guest.evaluate("document.body.scrollWidth") == 390
+
+
+def test_a_message_from_the_smaller_side_is_in_view_from_its_sending_until_the_file_lists_it(open_page, server, page, cluster):
+    guest = open_page(server["guests"])
+    alone = next(row["node"] for row in cluster.status() if row.get("role") == "follower")
+    cluster.fault(f"partition {alone}")
+    write(page, "Never out of sight", str(alone))
+    for viewer in (page, guest):
+        expect(viewer.locator("#waiting")).to_contain_text("Never out of sight")
+        viewer.evaluate(WATCH_FOR_GAP, "Never out of sight")
+    click_action(page, "Heal")
+    for viewer in (page, guest):
+        expect(viewer.locator("#entries")).to_contain_text("Never out of sight")
+        expect(viewer.locator("#waiting li")).to_have_count(0)
+        assert not viewer.evaluate("hasVanished")
+    heal(page, cluster)
+
+
+def test_a_lesson_that_is_refused_says_why_whatever_the_page_plays_next(page, cluster):
+    click_action(page, "Split the cluster")
+    expect(page.locator("#fault-list")).to_contain_text("partition")
+    page.click("#lessons")
+    page.locator("#menu button").first.click()
+    caption = page.wait_for_function("""() => {
+      if (!votesync.notice.text) return null;
+      votesync.player.seek(0);
+      votesync.player.draw();
+      return document.getElementById('say').textContent;
+    }""")
+    assert caption.json_value().endswith("Click on Heal first.")
+    heal(page, cluster)
 
 
 def test_a_click_kills_the_leader_and_space_only_pauses(page, cluster):
@@ -301,3 +352,20 @@ def test_the_page_follows_a_cluster_that_grows_loses_its_majority_and_is_removed
         run("down")
         expect(page.locator("#now")).to_have_text("cluster down", timeout=PATIENCE)
         expect(page.locator("#ring .node.off")).to_have_count(5, timeout=PATIENCE)
+
+
+@pytest.mark.long
+def test_each_new_run_is_shown_as_by_a_live_that_was_just_started(open_page, tmp_path):
+    with Cluster(3, directory=tmp_path / "again") as cluster, serve(cluster) as server:
+        cluster.send("In the first run")
+        page = open_as_presenter(open_page, server)
+        for options, text in (([], "In the same file"), (["--fresh"], "In a new file")):
+            page.evaluate("globalThis.isOldPage = true")
+            votesync(cluster.directory, "down")
+            votesync(cluster.directory, "up", "--engine", "local", *options)
+            votesync(cluster.directory, "send", text)
+            expect(page.locator("#entries")).to_contain_text(text)
+            expect(page.locator("#orders")).to_be_visible()
+            assert not page.evaluate("globalThis.isOldPage")
+        expect(page.locator("#proof")).to_contain_text("(1 in all)")
+        expect(page.locator("#entries span")).to_have_text(["In a new file"])

@@ -1,6 +1,7 @@
 """What the live page says about the user's nodes is what `verify` says, and what is in the file."""
 
 import json
+import re
 import sys
 
 import pytest
@@ -33,6 +34,7 @@ async def append_carelessly(*message):
 
 async def exit_on(name, code):
     await await_file(name)
+    print("told to", name, flush=True)
     os._exit(code)
 
 async def main():
@@ -79,6 +81,17 @@ def test_the_tick_goes_when_the_nodes_crash_although_the_file_stays_the_same(pag
     expect(page.locator("#detail li").first).to_contain_text(totals["answers"][0]["evidence"])
 
 
+def test_a_new_run_drops_the_failure_and_the_lines_of_the_old_one(page, cluster):
+    tell_nodes(cluster, "crash")
+    expect(page.locator("#proof")).to_contain_text("FAIL")
+    expect(page.locator("#last-lines summary samp")).to_have_text(["told to crash"] * 2)
+    cluster.output.with_name("crash").unlink()
+    votesync(cluster.directory, "up", "--fresh", "--engine", "local")
+    votesync(cluster.directory, "send", "In a new file")
+    expect(page.locator("#entries span")).to_have_text(["In a new file"])
+    assert not re.search("FAIL|told to crash", page.inner_text("body"))
+
+
 def test_nodes_that_have_finished_are_not_called_down(page, cluster):
     tell_nodes(cluster, "finish")
     expect(page.locator("#now")).to_have_text("finished", timeout=PATIENCE)
@@ -99,6 +112,5 @@ def test_a_message_keeps_its_outcome_over_reloads_and_is_written_only_once_it_is
     page.reload()
     expect(page.locator("#waiting small")).to_contain_text("it has not been found in the file")
     tell_nodes(cluster, "write")
-    # The caption says so too, unless a check has just found the early acknowledgement, which then takes its place.
     expect(page.locator("#waiting li")).to_have_count(0, timeout=PATIENCE)
     assert b"careless words" in cluster.output.read_bytes()

@@ -131,3 +131,10 @@ def test_a_lecture_takes_at_most_five_screens_and_no_diagram_is_cut_off(open_pag
         terms = re.findall(r"elected for term (\d+)", article.locator("summary").inner_text())
         assert terms
         assert {*terms} <= {*re.findall(r"leads term (\d+)", article.locator("svg").inner_html())}
+
+
+def test_on_a_phone_no_text_has_to_be_scrolled_sideways(shown):
+    shown.set_viewport_size({"width": 390, "height": 664})
+    shown.evaluate("document.querySelectorAll('details').forEach((e) => { e.open = true; })")
+    too_wide = "(all) => all.filter((e) => e.scrollWidth > e.clientWidth).map((e) => e.textContent)"
+    assert shown.eval_on_selector_all(".scroll:not(.diagram), pre, header", too_wide) == []

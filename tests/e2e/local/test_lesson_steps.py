@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import shlex
+import signal
 import subprocess
 import sys
 from http.client import HTTPConnection
@@ -17,7 +18,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.lab.demo.steps import is_healthy
 from votesync_cli.lab.live.hub import EventHub
 from votesync_cli.lab.live.lesson import LessonRunner
-from votesync_cli.lab.live.watch import LOG_DELAY, UPDATE_INTERVAL, ClusterWatcher
+from votesync_cli.lab.live.watch import LOG_DELAY, UPDATE_INTERVAL, ClusterWatcher, LogFacts
 
 
 class LateWatcher(ClusterWatcher):
@@ -39,7 +40,7 @@ def test_a_step_that_sends_a_message_ends_only_when_the_page_has_its_round(make_
     options = GlobalOptions(file=cluster.directory / "compose.yml")
     with open_project(options) as (engine, project):
         hub = EventHub()
-        watcher = LateWatcher(options, engine, project, hub)
+        watcher = LateWatcher(options, engine, project, hub, LogFacts())
         watcher.start()
         try:
             until(lambda: is_healthy(watcher.feed.state), "the page shows a leader")
@@ -97,7 +98,9 @@ def test_the_argument_of_the_browser_leads_to_the_page_only_once(make_cluster, t
             live.terminate()
 
 
-def test_ending_live_heals_the_faults_of_its_lesson(make_cluster):
+@pytest.fixture
+def split_cluster(make_cluster):
+    """A cluster that a lesson has cut in two, the process of `live`, and a function that controls its lesson."""
     cluster = make_cluster("ended", 3)
     cluster.up("--clients", "0", "--faults")
     command = [sys.executable, "-m", "votesync_cli", "live", "--json"]
@@ -107,17 +110,40 @@ def test_ending_live_heals_the_faults_of_its_lesson(make_cluster):
             headers = {"X-Votesync-Key": url.fragment.removeprefix("key="), "Content-Type": "application/json"}
 
             def control(operation):
+                """Return why the operation is refused; None if it is not."""
                 with contextlib.closing(HTTPConnection(url.netloc, timeout=LIMIT)) as connection:
                     body = json.dumps({"op": operation, "name": "split-brain"})
                     connection.request("POST", f"{url.path}lesson", body, headers)
-                    return connection.getresponse().status == 200
+                    return json.load(connection.getresponse()).get("text")
 
-            until(lambda: control("start"), "the lesson begins")
-            assert control("do")
+            until(lambda: control("start") is None, "the lesson begins")
+            assert control("do") is None
             assert "partition" in cluster.cli("fault", "list").stdout
-            live.terminate()
-            _, said = live.communicate(timeout=LIMIT)
+            yield cluster, live, control
         finally:
             live.kill()
+
+
+@pytest.mark.parametrize(
+    "number",
+    [
+        pytest.param(signal.SIGHUP, id="the terminal is closed"),
+        pytest.param(signal.SIGTERM, id="kill"),
+        pytest.param(signal.SIGINT, id="Ctrl-C", marks=pytest.mark.long),
+    ],
+)
+def test_ending_live_heals_the_faults_of_its_lesson(split_cluster, number):
+    cluster, live, _ = split_cluster
+    live.send_signal(number)
+    _, said = live.communicate(timeout=LIMIT)
     assert "Ending the lesson" in said
     assert cluster.cli("fault", "list").stdout == "No active faults.\n"
+
+
+@pytest.mark.long
+def test_a_new_run_ends_the_lesson_whose_faults_the_nodes_have_stored(split_cluster):
+    cluster, _, control = split_cluster
+    cluster.cli("down")
+    cluster.up()
+    until(lambda: cluster.cli("fault", "list").stdout == "No active faults.\n", "the partition is healed")
+    assert control("next").startswith("The lesson is no longer at this step.")

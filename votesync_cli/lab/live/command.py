@@ -10,40 +10,26 @@ import socket
 import sys
 import time
 import webbrowser
-from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 from urllib.parse import urlsplit
 
 import typer
-from starlette.types import ASGIApp
 
-from node_runtime.errors import ConfigError
-from node_runtime.protocol.config import read_tunables, scale_timeouts
-from votesync_cli.cluster.engines.base import Engine
-from votesync_cli.cluster.engines.context import compose_file_path, open_project, running_nodes
-from votesync_cli.cluster.project.node_names import NodeNames
-from votesync_cli.cluster.project.project_files import relative_to_cwd
-from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.engines.context import compose_file_path, open_project
 from votesync_cli.commands.options import ClusterOptions, RunOption
 from votesync_cli.commands.up import up
-from votesync_cli.debug_log import TimedAction, log_suppressed_error
+from votesync_cli.debug_log import TimedAction
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.finders import open_run_evidence
-from votesync_cli.evidence.reading.following import VIEWER_NICENESS
 from votesync_cli.evidence.reading.locate import find_evidence_source
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.lab.live import page_actions, runner
-from votesync_cli.lab.live.checker import FileChecker
 from votesync_cli.lab.live.guard import Guard
-from votesync_cli.lab.live.hub import EventHub
-from votesync_cli.lab.live.lesson import LESSONS, LessonRunner
-from votesync_cli.lab.live.messages import MessageSender
-from votesync_cli.lab.live.server import LiveHandlers, PageActions, build_page_app
-from votesync_cli.lab.live.watch import ClusterWatcher
+from votesync_cli.lab.live.run_page import LivePage, RunPage
+from votesync_cli.lab.live.server import build_page_app
 from votesync_cli.progress import print_progress
-from votesync_cli.views.timeline.building import render_page_data, render_whole_run
+from votesync_cli.views.timeline.building import render_whole_run
 
 DEFAULT_PORT = 8765
 PORTS_TO_TRY = 20  # if the first ports are in use
@@ -92,7 +78,9 @@ def live(
             app = build_page_app(guard, lambda: text)
             on_exit = None
         else:
-            app, on_exit = stack.enter_context(_serve_cluster(global_options, guard, network.build_invitation(guest_url)))
+            _ensure_cluster(global_options)
+            app = page = LivePage(partial(RunPage, global_options, guard, network.build_invitation(guest_url)))
+            on_exit = stack.callback(page.close)
             own_url += f"#key={guard.key}"
         _announce(global_options, own_url, guest_url, f"http://127.0.0.1:{bound_port}{guard.ticket_path}" if open_ else "")
         network.serve_page(app, server_socket, on_exit)
@@ -131,39 +119,6 @@ def _announce(global_options: GlobalOptions, own_url: str, guest_url: str | None
     print_progress("Press Ctrl-C to close the page. The cluster keeps running.")
 
 
-@contextlib.contextmanager
-def _serve_cluster(
-    global_options: GlobalOptions, guard: Guard, invitation: dict[str, Any]
-) -> Iterator[tuple[ASGIApp, Callable[[], None]]]:
-    """Start the cluster if needed, and follow it. Yield the application, and a function that ends its streams and lesson.
-
-    Raises: VotesyncError.
-    """
-    _ensure_cluster(global_options)
-    with open_project(global_options) as (engine, project):
-        running_nodes(engine, project)
-        hub = EventHub()
-        watcher = ClusterWatcher(global_options, engine, project, hub)
-        send_message = MessageSender(global_options, watcher, hub).send
-        lessons = LessonRunner(global_options, watcher, hub)
-        actions = PageActions(partial(page_actions.run_action, global_options), send_message, lessons.control)
-        handlers = LiveHandlers(guard, hub, actions, invitation)
-        watcher.start()
-        run_verify = partial(
-            runner.run_votesync, global_options, ["verify", "--json"], nice=2 * VIEWER_NICENESS, should_cancel=watcher.is_busy
-        )
-        FileChecker(run_verify, watcher, hub).start()
-
-        def close() -> None:
-            hub.close()
-            lessons.close()
-
-        try:
-            yield build_page_app(guard, partial(render_live_page, engine, watcher, hub), handlers), close
-        finally:
-            watcher.stopped.set()
-
-
 def _ensure_cluster(global_options: GlobalOptions) -> None:
     """Start a project that has no services. To start services that have ended would change the run that the user looks at."""
     if compose_file_path(global_options).exists():
@@ -172,36 +127,3 @@ def _ensure_cluster(global_options: GlobalOptions) -> None:
                 return
     print_progress("There is no cluster here. Starting one.")
     up(global_options, ClusterOptions())
-
-
-def render_live_page(engine: Engine, watcher: ClusterWatcher, hub: EventHub) -> str:
-    """Return the page with all that the watcher has read so far."""
-    cursor = hub.cursor  # read first: the page ignores updates that it gets twice, but it must not miss any
-    project = watcher.project
-    feed = watcher.feed
-    lessons = [(name, lesson.summary) for name, lesson in LESSONS.items()]
-    data = feed.builder.describe(feed.diagram, project.name) | watcher.describe_axis()
-    live = {"lessons": lessons, "engine": engine.name, "isForeign": not project.node_kind.is_built_in, "cursor": cursor}
-    live |= {"openedAt": time.time(), "timing": _read_timing(project), "offersFaults": project.node_kind.has_admin_socket}
-    live |= {"hasClients": bool(project.clients), "takesMessages": project.takes_requests and project.node_protocol != "text"}
-    data |= {
-        "path": str(relative_to_cwd(project.output)),
-        "services": dict(NodeNames.of_project(project).services),
-        "rounds": list(feed.rows.values()),
-        "proof": None,
-        "notes": [*data["notes"], *watcher.notes],
-        "live": live,
-    }
-    return render_page_data(data)
-
-
-def _read_timing(project: ComposeProject) -> dict[str, float] | None:
-    """Return the configured heartbeat interval; None if the nodes may have another."""
-    if not project.node_kind.is_built_in:
-        return None
-    try:
-        tunables = read_tunables(project.nodes[0].environment)
-    except ConfigError:  # the compose file was edited after the nodes had started
-        log_suppressed_error()
-        return None
-    return {"heartbeatMs": scale_timeouts(tunables, len(project.nodes)).heartbeat_ms}

@@ -35,7 +35,7 @@ class EventHub:
     """Distributes numbered events. Any thread may publish; streams run in one event loop. `cursor` is the last number."""
 
     def __init__(self) -> None:
-        self.cursor = time.time_ns() // 1000  # above all numbers of an earlier server, whose pages then load again
+        self.cursor = time.time_ns() // 1000  # above all numbers of an earlier server or run, whose pages then load again
         self._oldest = self.cursor  # a viewer with a lower number has missed something
         self._updates: deque[_Event] = deque()
         self._values: dict[str, _Event] = {}
@@ -43,7 +43,7 @@ class EventHub:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._viewers: set[asyncio.Event] = set()
         self._streams: Counter[str] = Counter()
-        self._is_closed = False
+        self._last_event = ""
 
     @property
     def is_full(self) -> bool:
@@ -64,17 +64,9 @@ class EventHub:
             self._values[name] = self._make_event(name, content)
         self._wake_viewers()
 
-    def reset(self) -> None:
-        """Make all viewers reload the page."""
-        with self._lock:
-            self.cursor += 1
-            self._oldest = self.cursor
-            self._updates.clear()
-        self._wake_viewers()
-
-    def close(self) -> None:
-        """End all streams."""
-        self._is_closed = True
+    def close(self, last_event: str) -> None:
+        """End all streams with an event of this name."""
+        self._last_event = last_event
         self._wake_viewers()
 
     async def stream(self, address: str, cursor: int, *, is_first: bool) -> AsyncIterator[str]:
@@ -85,7 +77,7 @@ class EventHub:
         self._viewers.add(wake_up)
         self._streams += Counter([address])
         try:
-            while not self._is_closed and cursor >= self._oldest:
+            while not self._last_event and cursor >= self._oldest:
                 wake_up.clear()
                 text, cursor = self._read_after(cursor, with_all_values=is_first)
                 is_first = False
@@ -95,7 +87,7 @@ class EventHub:
                 yield text + format_event("synced", None, cursor)
                 with suppress_and_log(TimeoutError):
                     await asyncio.wait_for(wake_up.wait(), KEEPALIVE_SECONDS)
-            yield format_event("gone" if self._is_closed else "reload", None)
+            yield format_event(self._last_event or "reload", None)
         finally:
             self._viewers.discard(wake_up)
             self._streams -= Counter([address])

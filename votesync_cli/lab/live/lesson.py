@@ -79,48 +79,56 @@ class LessonRunner:
     def control(self, operation: str, name: str = "") -> None:
         """`start` a lesson, `do` the step that is shown, go on to the `next` one, or `end` the lesson.
 
-        Ending a lesson early heals the cluster, which was whole when the lesson began.
-
-        Raises: CommandFailed if the lesson does not fit the cluster; VotesyncError if the cluster cannot be healed.
+        Raises: CommandFailed if that does not fit the cluster or the step; VotesyncError if the cluster cannot be healed.
         """
+        is_last_step = self._number + 1 == len(self._steps)
         if operation == "start" and name in LESSONS:
-            project = self._watcher.project
-            file = os.path.relpath(project.output, project.file.parent).replace(os.sep, "/")
-            tag = secrets.token_hex(2)
-            self._steps = plan_lesson(name, self._watcher.feed.state, file, tag, has_clients=bool(project.clients))
-            self._lesson = {"title": LESSONS[name].summary, "tag": f"({tag})"}
-            self._number = 0
-            self._is_round_fixed = False
-            self._has_faults = False
-            self._show("ready")
+            self._start(name)
         elif operation == "do" and self._state == "ready":
             self._do_step()
-        elif operation == "next" and self._state == "done" and self._number + 1 < len(self._steps):
+        elif operation == "next" and self._state == "done" and not is_last_step:
             self._number += 1
             self._show("ready")
         elif operation == "end" or (operation == "next" and self._state == "done"):
-            self._steps = ()
-            self._state = ""
+            self._steps = ()  # so that a step that is running publishes nothing more
             self._hub.publish("lesson", None)
-            self._undo_faults()
+            self._end()
+        elif self._state == "running":
+            raise CommandFailed("This step is still running.", "Wait for its result.")
+        else:
+            raise CommandFailed("The lesson is no longer at this step.", "Another tab may have gone on, or ended it.")
 
-    def close(self) -> None:
-        """End the lesson because `live` ends, and say on the terminal what has become of its faults."""
+    def close(self, *, starts_nodes: bool) -> None:
+        """End the lesson because its page ends, and say on the terminal what has become of its faults."""
         self._steps = ()  # no further command begins
-        if not self._has_faults:
-            return
-        print_progress("Ending the lesson: starting all nodes, and healing all faults.")
+        if self._has_faults:
+            print_progress("Ending the lesson, and undoing its faults.")
         try:
-            self._undo_faults()
+            self._end(starts_nodes=starts_nodes)
         except VotesyncError as error:
             remedy = f"Run {format_command('fault heal')} and {format_command('start all')}."
             print_warning(f"The faults of the lesson may still be active: {error.message} {remedy}")
 
-    def _undo_faults(self) -> None:
+    def _start(self, name: str) -> None:
+        project = self._watcher.project
+        file = os.path.relpath(project.output, project.file.parent).replace(os.sep, "/")
+        tag = secrets.token_hex(2)
+        steps = plan_lesson(name, self._watcher.feed.state, file, tag, has_clients=bool(project.clients))
+        self._end()
+        self._steps = steps
+        self._lesson = {"title": LESSONS[name].summary, "tag": f"({tag})"}
+        self._number = 0
+        self._is_round_fixed = False
+        self._show("ready")
+
+    def _end(self, *, starts_nodes: bool = True) -> None:
+        """End the lesson, for whatever reason, and heal the cluster, which was whole when it began. Raises: VotesyncError."""
+        self._steps = ()
+        self._state = ""
         with self._command_lock:
             if self._has_faults:
+                run_action(self._global_options, "recover" if starts_nodes else "heal", [])
                 self._has_faults = False
-                run_action(self._global_options, "recover", [])
 
     def _do_step(self) -> None:
         steps = self._steps
@@ -142,9 +150,10 @@ class LessonRunner:
             evidence = select_evidence(command, output)
             self._show("done", conclusion=step.outcome, output=output, evidence=evidence, until=self._watcher.feed.end)
         else:
-            conclusion = "This step did not go as planned, so the lesson ends here."
+            conclusion = "This step did not go as planned, so the lesson ends here, and undoes its faults."
             evidence = "\n".join(output.splitlines()[-MAX_EVIDENCE_LINES:])
             self._show("failed", conclusion=conclusion, output=output, evidence=evidence)
+            self._end()
 
     def _run(self, command: Command, steps: Sequence[ScenarioStep]) -> tuple[bool, str]:
         """Run a command of these steps. Return whether it had the expected result, and the end of its output."""

@@ -44,6 +44,7 @@ class PageMessage:
     text: str
     node: int | None
     cuts_off: bool  # the node is cut off just before it gets the message
+    timestamp: int  # as the file has it, by which the page finds its line
     state: str = "waiting"
     round: int | None = None
     offset: int | None = None
@@ -65,7 +66,7 @@ class MessageSender:
 
         Raises: CommandFailed if too many messages wait.
         """
-        message = PageMessage(secrets.token_hex(6), text, node, cuts_off)
+        message = PageMessage(secrets.token_hex(6), text, node, cuts_off, time.time_ns() // 1000)
         with self._lock:
             waiting_count = sum(1 for other in self._messages if other.state == "waiting")
             if waiting_count >= MAX_WAITING:
@@ -80,7 +81,7 @@ class MessageSender:
     def _deliver(self, message: PageMessage, session: str) -> None:
         """Send a message, and publish its outcome and the row of its round."""
         since = time.time()
-        stamp = time.time_ns() // 1000
+        stamp = message.timestamp
         search = FileSearch(f" time: {stamp} - message: {message.text}\n".encode(), file_size(self._watcher.project.output))
         try:
             self._append(message, session, stamp, search)

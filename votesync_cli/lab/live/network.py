@@ -6,6 +6,7 @@ import asyncio
 import errno
 import ipaddress
 import re
+import signal
 import socket
 from collections.abc import Callable, Iterable
 from typing import Any
@@ -15,6 +16,7 @@ import segno
 import uvicorn
 from starlette.types import ASGIApp
 
+from node_runtime.platform import STOP_SIGNALS
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import EnvironmentFault, UsageError
 
@@ -98,7 +100,7 @@ def build_invitation(url: str | None) -> dict[str, Any]:
 
 
 def serve_page(app: ASGIApp, server_socket: socket.socket, on_exit: Callable[[], None] | None) -> None:
-    """Serve until Ctrl-C. `on_exit` has to end the event streams, or the server would wait for them."""
+    """Serve until a signal asks to stop. `on_exit` has to end the event streams, or the server would wait for them."""
 
     class Server(uvicorn.Server):
         async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
@@ -110,4 +112,8 @@ def serve_page(app: ASGIApp, server_socket: socket.socket, on_exit: Callable[[],
     config = uvicorn.Config(
         app, lifespan="off", log_level="warning", access_log=False, timeout_graceful_shutdown=1, server_header=False
     )
-    Server(config).run(sockets=[server_socket])
+    server = Server(config)
+    for number in STOP_SIGNALS:  # uvicorn itself does not handle SIGHUP, which a closed terminal sends
+        if number != signal.SIGTERM and signal.getsignal(number) == signal.SIG_DFL:
+            signal.signal(number, server.handle_exit)
+    server.run(sockets=[server_socket])

@@ -10,7 +10,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple
 
 from node_runtime import platform
 from node_runtime.client.history import now_mono
@@ -18,7 +18,9 @@ from node_runtime.file_system import file_size
 from node_runtime.protocol.faults import FaultRule
 from votesync_cli import system
 from votesync_cli.chaos.inject import read_stored_faults
+from votesync_cli.chaos.slow_run import list_replicas
 from votesync_cli.cluster.engines.base import Engine
+from votesync_cli.cluster.engines.context import last_lines
 from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
@@ -44,6 +46,8 @@ from votesync_cli.lab.live.feed import MAX_WAIT, FeedUpdate, RoundFeed
 from votesync_cli.lab.live.file_reader import SharedFileReader
 from votesync_cli.lab.live.hub import EventHub
 from votesync_cli.lab.live.log_filter import LogFilter, read_state_lines
+from votesync_cli.lab.live.run_change import RunChange
+from votesync_cli.views.timeline.page import MAX_LAST_LINES, list_last_lines
 
 UPDATE_INTERVAL = 0.25  # seconds between two updates
 LOG_DELAY = MAX_WAIT + 2 * UPDATE_INTERVAL  # seconds until what a node has logged is usually on the page
@@ -52,39 +56,52 @@ PAST_SECONDS = 120  # the same for custom nodes that log no votes
 FINISHED_NODE = ("node", "exited", 0)  # the role, the state and the exit code
 
 
-class ClusterWatcher(threading.Thread):
-    """Keeps the `RoundFeed` up to date and publishes its updates, until `stopped` is set."""
+class LogFacts(NamedTuple):
+    """What a watcher has found out too late about the logs, so that the next one has to begin with it."""
 
-    def __init__(self, global_options: GlobalOptions, engine: Engine, project: ComposeProject, hub: EventHub) -> None:
+    have_votes: bool = False
+    since: float = 0.0  # in Unix seconds; the lines before it are those of another cluster
+
+
+class ClusterWatcher(threading.Thread):
+    """Keeps the `RoundFeed` of one run up to date and publishes its updates, until `stopped` is set.
+
+    It sets that itself when another run begins, whose watcher then gets the `next_facts`.
+    """
+
+    def __init__(
+        self, global_options: GlobalOptions, engine: Engine, project: ComposeProject, hub: EventHub, facts: LogFacts
+    ) -> None:
         super().__init__(name="watcher", daemon=True)
         self.project = project
         self.stopped = threading.Event()
+        self.next_facts = LogFacts()
         self.service_states: dict[str, tuple[str, int | None, int]] = {}  # the state, the exit code and the restarts of each
+        self.notes: list[str] = []  # on the lines of the file that are older than these logs
+        self.log_filter = LogFilter()
+        self.last_published_round = 0
         self._global_options = global_options
         self._engine = engine
         self._hub = hub
+        self._since = facts.since
         self._observe_at = 0.0
         self._problem = ""
         self._own_lines: list[OwnLine] = []  # as published
-        self._logs_votes = cluster_logs_votes(engine, project)
-        self._start_over()
-
-    def _start_over(self) -> None:
-        nodes = [node.id for node in self.project.nodes]
-        self.feed = RoundFeed(SharedFileReader(self.project.output).read_messages, nodes, NodeNames.of_project(self.project))
-        run = store.current_run(self.project)
-        self._run_path = run.path if run else None
+        self._end = 0  # as published
+        self._has_new_lines = True  # since the last lines of the nodes were published
+        self._reader = LogReader()
+        self._file_reader = SharedFileReader(project.output)
+        self._own_line_reader = OwnLineReader(project.output)
+        self._actions_stamp = (0, 0)
+        self._file_stamp = (0, 0)
+        self._run_change = RunChange(self._read_last_run(), time.time())
+        self._logs_votes = facts.have_votes or cluster_logs_votes(engine, project)
+        nodes = [node.id for node in project.nodes]
+        self.feed = RoundFeed(SharedFileReader(project.output).read_messages, nodes, NodeNames.of_project(project))
         if not self._logs_votes:
+            run = self._run_change.open_run
             since = max(time.time() - PAST_SECONDS, run.started.timestamp() if run else 0)
             self.feed.show_exchanges(since, now_mono(), time.time())
-        self.notes: list[str] = []  # on the lines of the file that are older than these logs
-        self.log_filter = LogFilter()
-        self._reader = LogReader()
-        self._file_reader = SharedFileReader(self.project.output)
-        self._own_line_reader = OwnLineReader(self.project.output)
-        self._actions_stamp = (0, 0)
-        self._end = 0  # as published
-        self.last_published_round = 0
 
     def is_busy(self) -> bool:
         """Return whether the cluster decides so many rounds that only a sample of them is shown."""
@@ -95,15 +112,15 @@ class ClusterWatcher(threading.Thread):
         if sys.platform == "linux":  # where this applies to the calling thread only
             system.lower_priority(VIEWER_NICENESS)
         try:
-            since = self.feed.began or start_of_last_rounds(self._engine, self.project, PAST_ROUNDS)
-            if since:
+            since = self._since or self.feed.began or start_of_last_rounds(self._engine, self.project, PAST_ROUNDS)
+            if since and not self._since:
                 self._read_past(since)
             reader = open_earlier_logs(self._engine, self.project, since)
             self.notes = reader.describe_other_parts() if reader else []
             removed = reader.read_removed_lines(since) if reader else ()
             options = self._global_options
             with ClusterFollower(
-                options, self._engine, self.project, since, self._filter_lines, removed_lines=removed
+                options, self._engine, self.project, since, self.log_filter.filter_lines, removed_lines=removed
             ) as follower:
                 while not self.stopped.wait(UPDATE_INTERVAL):
                     self._step(follower)
@@ -119,18 +136,21 @@ class ClusterWatcher(threading.Thread):
                     if (event := self._reader.read(line, time.monotonic())) is not None:
                         self.feed.add_event(event, is_shown=False)
 
-    def _filter_lines(self, text: bytes) -> bytes:
-        """Apply the current filter, which `_start_over` replaces while the logs are being read."""
-        return self.log_filter.filter_lines(text)
-
     def _step(self, follower: ClusterFollower) -> None:
         now = time.monotonic()
         for line in self._take_lines(follower):
             self._add_line(line, now)
         self.log_filter.measure(now)
-        self._read_manual_actions(now)
+        self._read_run(now)
         if now >= self._observe_at:
             self._observe(now)
+            self._publish_last_lines()
+        # A node may overwrite the file with each message, and the page must not load again each time.
+        was_emptied = self._file_reader.has_lost_rounds() and not file_size(self.project.output)
+        if self._run_change.has_happened or was_emptied:
+            self.stopped.set()
+        if self.stopped.is_set():
+            return
         if self.feed.exchanges is not None:
             rounds = self._file_reader.read_new_rounds()
             self.feed.exchanges.add_file_rounds(rounds, time.time_ns() // 1000, starts_over=self._file_reader.has_started_over)
@@ -145,6 +165,15 @@ class ClusterWatcher(threading.Thread):
                 self._own_lines = lines
                 self._hub.publish("ownLines", lines)
 
+    def _publish_last_lines(self) -> None:
+        """Publish how the log of each node ends, however old that is. Without a cluster, the page keeps what it has."""
+        if self._logs_votes or not self._has_new_lines or not self.service_states:
+            return
+        names = [node.name for node in list_replicas(self.project.nodes)]
+        logs = {name: last_lines(self._engine, self.project, name, 2 * MAX_LAST_LINES) for name in names}
+        self._hub.publish("lastLines", {name: list_last_lines(lines) for name, lines in logs.items()})
+        self._has_new_lines = False
+
     def _take_lines(self, follower: ClusterFollower) -> Iterator[bytes]:
         """Yield the needed lines among those that were read. Not every engine applies the filter itself."""
         by_service: defaultdict[str, list[str]] = defaultdict(list)
@@ -152,6 +181,7 @@ class ClusterWatcher(threading.Thread):
             for line in follower.take_lines():
                 if self.feed.exchanges is not None:
                     self.feed.exchanges.add_line(replace(line, service=self.project.to_evidence_name(line.service)))
+                self._has_new_lines = True
                 by_service[line.service].append(f"{line.line}\n")
         self.project = follower.project
         for lines in by_service.values():
@@ -159,27 +189,30 @@ class ClusterWatcher(threading.Thread):
 
     def _add_line(self, line: bytes, now: float) -> None:
         event = self._reader.read(line, now)
-        if event is None:
+        if event is None or self.stopped.is_set():
             return
         is_first_vote = not self._logs_votes and logs_votes(self.project.node_kind, [line])
-        if event.position_before.cluster or is_first_vote:  # the former: `up --fresh` has begun another cluster
-            self._logs_votes = True
-            self._start_over()
-            self._hub.reset()
-            self._add_line(line, now)
+        is_other_cluster = event.position_before.cluster > 0 and event.ts > self._since
+        if is_first_vote or is_other_cluster:
+            keeps_old_cluster = is_other_cluster and event.ts < self._run_change.began  # the logs had both from the start
+            self.next_facts = LogFacts(have_votes=True, since=event.ts if keeps_old_cluster else 0)
+            self.stopped.set()
             return
         if isinstance(event, PeerDown | Start):
             self._observe_at = now
         self.feed.add_event(event, is_shown=isinstance(event, RoundEvent) and self.log_filter.is_shown(event))
 
-    def _read_manual_actions(self, now: float) -> None:
-        run = store.current_run(self.project)
-        # A node may overwrite the file with each message, and the page must not load again each time.
-        was_emptied = self._file_reader.has_lost_rounds() and not file_size(self.project.output)
-        is_new_run = (run is not None and run.path != self._run_path) or was_emptied
-        if is_new_run and not self._logs_votes:  # such nodes do not log that they have been replaced
-            self._start_over()
-            self._hub.reset()
+    def _read_last_run(self) -> store.Run | None:
+        return next(reversed(store.project_runs(self.project)), None)
+
+    def _read_run(self, now: float) -> None:
+        """Read the record of the run, with its manual actions."""
+        self._run_change.add_last_run(self._read_last_run())
+        run = self._run_change.open_run
+        file_stamp = read_file_stamp(self.project.output)
+        if self._run_change.has_ended and file_stamp != self._file_stamp:  # new nodes may have written it
+            self._observe_at = now
+        self._file_stamp = file_stamp
         if run is None:
             return
         path = run.path / store.MANUAL_ACTIONS
@@ -202,6 +235,7 @@ class ClusterWatcher(threading.Thread):
             self._report_problem(error.message)
             return
         self._report_problem("")
+        self._run_change.add_services(services)
         self.service_states = {each.service: (each.state, each.exit_code, each.restarts) for each in services}
         processes = list_processes(services, self.feed.state.nodes)
         can_finish = not self.project.node_kind.is_built_in  # votesync's own nodes exit with 0 only if they are stopped

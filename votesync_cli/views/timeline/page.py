@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 
 from votesync_cli.evidence.votelog.blocks import FileRound
 from votesync_cli.evidence.votelog.events import Ballot, Decided, Kept, Repaired
+from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.text import shorten_text
 from votesync_cli.evidence.votelog.timing import RoundSpan
 from votesync_cli.jsonlines import parse_json_object
@@ -25,7 +26,8 @@ from votesync_cli.views.timeline.diagram import ARROW_KINDS, Arrow, Bar, Diagram
 from votesync_cli.views.timeline.modules import join_modules
 
 MAX_SHOWN_MESSAGES = 12  # messages of a round that are shown
-MAX_SHOWN_CHARS = 160  # characters of a message that are shown
+MAX_SHOWN_CHARS = 200  # characters of a message that are shown: all that the page's form accepts
+MAX_LAST_LINES = 20  # of each node
 ROW_MESSAGES = 10  # the index of the messages in the row of a round
 SAME_REPAIR_US = 200_000  # events of one node that are closer than this belong to one repair
 NOT_CHECKED_VERDICT = {"verdict": "", "text": "Not checked yet: votesync verify", "rules": []}
@@ -50,6 +52,12 @@ def list_shown_messages(round_: FileRound, keep: str | None = None) -> list[Show
         ShownMessage(block.line, block.node, block.session, shorten_text(block.text, MAX_SHOWN_CHARS), block.time)
         for block in blocks
     ]
+
+
+def list_last_lines(lines: Sequence[str]) -> list[str]:
+    """Return the last lines of a node that are not blank, shortened and without control codes."""
+    printed = [line for line in lines if line.strip()]
+    return [escape_for_terminal(line) for line in printed[-MAX_LAST_LINES:]]
 
 
 def build_round_rows(diagram: Timeline, lines: Mapping[int, Sequence[ShownMessage]]) -> list[list[Any]]:

@@ -3,11 +3,13 @@
 import pytest
 
 from tests.support.printing_nodes import COMPOSE, start_project
+from votesync_cli.lab.live import network
 
 
 @pytest.mark.parametrize("exit_code", [pytest.param(1, id="they have crashed"), pytest.param(143, id="they were stopped")])
-def test_nodes_that_have_ended_are_not_started_again(tmp_path, monkeypatch, exit_code):
+def test_nodes_that_have_ended_are_shown_and_not_started_again(tmp_path, monkeypatch, exit_code):
     lab = start_project(tmp_path, monkeypatch, COMPOSE)
     lab.change_all(state="exited", exit_code=exit_code)
-    assert "has no running nodes" in lab.run("live", "--no-open", code=1)
+    monkeypatch.setattr(network, "serve_page", lambda *_: None)
+    assert "Watch and act" in lab.run("live", "--no-open")
     assert lab.calls == []
