@@ -155,10 +155,11 @@ export const filePanel = {
     player.requestFrame();
   },
 
-  /** Return the lines that are not above the visible part of the list. */
+  /** Return the lines that begin in the visible part of the list or below it, or else the last one, which is too long. */
   listEntriesFromTop() {
     const { top } = this.element.getBoundingClientRect();
-    return [...this.element.querySelectorAll("button")].filter((entry) => entry.getBoundingClientRect().top >= top);
+    const entries = [...this.element.querySelectorAll("button")];
+    return entries.filter((entry) => entry.getBoundingClientRect().top >= top || entry === entries.at(-1));
   },
 
   /**

@@ -93,6 +93,21 @@ def test_the_longest_message_that_the_form_accepts_is_shown_whole(page):
     expect(page.locator("#entries .mine span")).to_have_text(text)
 
 
+def test_a_message_that_is_higher_than_the_list_can_be_scrolled(page):
+    page.set_viewport_size({"width": 390, "height": 664})
+    write(page, "W" * 200)
+    expect(page.locator("#entries .mine span")).to_have_text("W" * 200)
+    expect(page.locator("#waiting li")).to_have_count(0)
+    moved = page.locator("#entries").evaluate("""(list) => {
+      votesync.player.draw();
+      list.scrollTop -= 10;
+      list.dispatchEvent(new Event("scroll"));
+      votesync.player.draw();
+      return list.scrollHeight - list.clientHeight - list.scrollTop;
+    }""")
+    assert moved == pytest.approx(10, abs=1)
+
+
 def test_a_phone_shows_three_lines_of_the_file_beside_the_form_and_the_result(open_page, server):
     guest = open_page(server["guests"], 390, 664)
     guest.locator("#watch").dispatch_event("click")
