@@ -30,7 +30,6 @@ class StatePaths:
         self.tls = root / "tls"
         self.operator_keys = self.tls / "operator"  # created for the first connection to a service of a swarm
         self.image = root / "image"  # the build context that votesync writes
-        self.image_record = root / "images.json"
         self.new_mount = root / "new-mount"  # names a mount that votesync has created, until the nodes have access to it
         self.runs = root / "runs"
         self.kept = root / "kept"  # copies of the shared file from before a start that could empty it

@@ -11,7 +11,7 @@ import signal
 import pytest
 
 from tests.e2e.docker.docker_cluster import LABEL, containers, docker, networks, wipe
-from tests.engines.tour import ENGINE, UP, Project
+from tests.engines.tour import ENGINE, SAME_BUILDS, UP, Project, mark_long_unless
 from tests.support.assignment import copy_quick_assignment
 from tests.support.cli import ROOT
 from tests.support.waiting import LIMIT, until
@@ -106,12 +106,16 @@ def describe_containers(project):
 @pytest.mark.parametrize("name", NAMES)
 def test_up_and_compose_start_the_same_containers_and_leave_those_of_the_other_alone(project, name):
     write_project(project, name)
+    project.variables |= SAME_BUILDS
+    for file in ".dockerignore", "Dockerfile.dockerignore":  # or else `up` adds this after Compose has built
+        (project.directory / file).write_text("**/*.env\n.votesync\nshared_data\n", "utf-8")
     project.compose("up", "--build", "--detach")
     by_compose = describe_containers(project)
     started = list_container_ids(project)
     project.cli("send", "this changes the context", "--timeout", "180")
-    assert "Everything is up to date" in project.cli(*UP).stdout
-    assert list_container_ids(project) == started
+    if ENGINE != "podman":  # there `up` builds with `docker build`, whose image lacks the labels of Compose
+        assert "Everything is up to date" in project.cli(*UP).stdout
+        assert list_container_ids(project) == started
     project.compose("down", "--volumes", "--rmi", "local", "--timeout", "0")
 
     project.cli(*UP)
@@ -128,27 +132,59 @@ def test_up_and_compose_start_the_same_containers_and_leave_those_of_the_other_a
     assert containers("lab") == networks("lab") == []
 
 
-@pytest.mark.skipif(ENGINE != "docker", reason="the comparison of two images is the same on the others")
-def test_up_builds_what_has_changed_since_compose_has_built(project):
-    write_project(project, "BuildKit and the whole context")
+def test_an_edit_always_arrives_and_without_one_nothing_is_recreated(project):
+    write_listeners(project)
+    project.edit("Dockerfile", COPY_NODE, "COPY . /app/\n")
     (project.directory / "notes.txt").touch()
+    project.output.with_name("seed.txt").touch()
     project.compose("up", "--build", "--detach")
     (project.directory / "notes.txt").unlink()
+    project.cli(*UP, "--fresh")
+    project.output.write_text("the nodes write\n", "utf-8")
+    started = list_container_ids(project)
     project.cli(*UP)
-    assert "notes.txt" not in docker("exec", project.inspect("a")["Id"], "ls", "/app")
-    assert "votesync-previous" not in docker("images")
+    assert list_container_ids(project) == started
+    (project.directory / "added.txt").touch()
+    project.cli(*UP)
+    for service in "ab":
+        files = docker("exec", project.inspect(service)["Id"], "find", "/app", "-name", "*.txt", "-o", "-name", ".votesync")
+        assert sorted(files.split()) == ["/app/added.txt", "/app/shared_data/seed.txt"]
 
 
-@pytest.mark.skipif(ENGINE != "docker", reason="the comparison of two images is the same on the others")
-def test_an_equal_image_and_another_service_without_its_env_file_recreate_nothing(project):
+@mark_long_unless("docker", "podman")  # one for each builder
+def test_an_unchanged_project_runs_without_the_registry_of_its_base(project):
+    write_listeners(project)
+    base = f"{os.environ['MACHINE_REGISTRY']}/base"
+    docker("tag", project.variables["VOTESYNC_BASE_IMAGE"], base)
+    project.edit("Dockerfile", project.variables["VOTESYNC_BASE_IMAGE"], base)
+    project.cli(*UP)
+    project.cli("down")
+    docker("rmi", base)  # BuildKit keeps a base that it has pulled only in its cache
+    assert "cannot reach a registry" in project.cli(*UP).stderr
+    assert list_running(project) == ["lab-a-1", "lab-b-1"]
+
+
+@mark_long_unless("docker", "podman")
+def test_a_build_by_hand_gets_no_key_of_the_cluster(project):
+    base = project.variables["VOTESYNC_BASE_IMAGE"]
+    recipe = f"FROM {base}\nCOPY . /app"
+    (project.directory / "app.Dockerfile").write_text(recipe, "utf-8")  # for Podman, whose builder needs a file
+    build = {"dockerfile": "app.Dockerfile"} if ENGINE == "podman" else {"dockerfile_inline": recipe}
+    write_override(project, {"app": {"image": "app", "build": build}})
+    (project.directory / ".dockerignore").write_bytes(b"\xef\xbb\xbf.votesync/\r\n!**/*.pem")
+    project.cli("generate", "--nodes", "1", "--clients", "0", "--tls")
+    (project.directory / "mine.pem").touch()
+    project.compose("build", "app")
+    assert docker("run", "--rm", "--network", "none", "app", "find", "/app", "-name", "*.pem") == "/app/mine.pem\n"
+
+
+@pytest.mark.skipif(ENGINE != "docker", reason="Compose reads the files in the same way on the others")
+def test_another_service_without_its_env_file_and_an_old_record_of_images_recreate_nothing(project):
     write_project(project, "nothing special")
     project.cli(*UP)
     project.edit("compose.yml", '"a": {"build"', '"other": {"image": "none", "env_file": "missing.env"}, "a": {"build"')
-    project.edit("Dockerfile", COPY_NODE, f"{COPY_NODE}ARG UNUSED\n")  # this changes only the history, and so the ID
-    for _ in range(2):
-        assert "Everything is up to date" in project.cli(*UP).stdout
-    project.cli("down")
-    assert "votesync-previous" not in docker("images")
+    (project.directory / ".votesync/images.json").write_text("{", "utf-8")
+    assert "Everything is up to date" in project.cli(*UP).stdout
 
 
 @pytest.mark.skipif(ENGINE != "docker", reason="Compose builds in the same way on the others")
@@ -156,7 +192,7 @@ def test_a_build_that_only_compose_can_read_gets_none_of_the_clusters_data(proje
     write_project(project, "BuildKit and the whole context")
     (project.directory / "base.yml").write_text("services: {base: {build: .}}", "utf-8")
     project.edit("compose.yml", '"a": {"build": "."', '"a": {"extends": {"file": "base.yml", "service": "base"}')
-    project.compose("up", "--build", "--detach")
+    project.cli(*UP)
     project.cli("send", "this changes the context", "--timeout", "180")
     assert "Everything is up to date" in project.cli(*UP).stdout
     (project.directory / "notes.txt").touch()
@@ -286,7 +322,7 @@ def test_an_image_that_exists_needs_neither_its_registry_nor_the_build_of_anothe
     services["client"] = {"image": pulled, "command": "true", "x-votesync": {"role": "client"}}
     (project.directory / "compose.yml").write_text(json.dumps({"services": services}), "utf-8")
     printed = project.cli(*UP).stderr
-    assert f"Continuing with the image that exists: {loaded} (from builder)." in printed
+    assert f"So {loaded} will be used without any edit since the last build." in printed
     assert "could not pull the images" in printed
     project.cli("wait")
     assert list_running(project) == ["lab-a-1", "lab-b-1"]

@@ -18,6 +18,7 @@ from votesync_cli.progress import redirect_steps
 ENGINE = os.environ["MACHINE_ENGINE"]
 CONTAINERD_ENGINES = {"docker", "rootless"}
 UP = "up", "--engine", "docker", "--timeout", "180"
+SAME_BUILDS = {"BUILDX_NO_DEFAULT_ATTESTATIONS": "1"}  # with this, a build by hand gives the same image as `up`
 NODES = {"cluster_sync_1", "cluster_sync_2", "cluster_sync_3"}
 
 
@@ -125,10 +126,8 @@ def test_a_failed_build_names_its_own_cause(project, instruction, cause):
 
 
 def test_a_cluster_survives_a_kill_and_a_disconnected_node(project):
-    project.variables["BUILDX_BUILDER"] = "elsewhere"  # only the engine's own builder has the base image
+    project.variables["BUILDX_BUILDER"] = "elsewhere"  # the engine itself builds votesync's image
     assert "Step 2/" in project.cli(*UP, "--nodes", "3", "--clients", "1", "--messages", "3").stderr
-    last_step = docker("history", "--format", "{{.Comment}}.", project.project.image).splitlines()[0]
-    assert ("buildkit" in last_step) is (ENGINE != "podman")
     project.cli("wait", "--timeout", "180")
     project.cli("send", "before the kill", "--timeout", "180")
     until(lambda: "before the kill" in project.cli("tail", "--no-follow").stdout, "tail shows the message")
@@ -151,6 +150,7 @@ def test_a_cluster_survives_a_kill_and_a_disconnected_node(project):
 
 
 def test_compose_and_votesync_take_turns_on_a_standalone_project(project):
+    project.variables |= SAME_BUILDS
     project.cli("generate", "--standalone", "--nodes", "3", "--clients", "0")
     if ENGINE == "userns":
         project.compose("up", "--build", "--detach")
@@ -161,7 +161,8 @@ def test_compose_and_votesync_take_turns_on_a_standalone_project(project):
 
     project.compose("up", "--build", "--detach")
     until(lambda: (project.directory / ".votesync").stat().st_mode & 0o777 == 0o700, "a node makes .votesync private")
-    assert project.find_recreated(project.cli, *UP) == set()
+    if ENGINE != "podman":  # there `up` builds with `docker build`, whose image lacks the labels of Compose
+        assert project.find_recreated(project.cli, *UP) == set()
     project.cli("send", "from the first image", "--timeout", "180")
 
     project.print_at_start("built by votesync")
@@ -169,16 +170,11 @@ def test_compose_and_votesync_take_turns_on_a_standalone_project(project):
     project.assert_nodes_print("built by votesync")
     assert project.find_recreated(project.compose, "up", "--detach") == set()
 
-    # With the containerd store, BuildKit's image is an index, and Compose compares the digest of the manifest in it:
-    # docker/compose 5.5, pkg/compose/images.go, localContentDigest.
     project.print_at_start("built by Compose")
     project.compose("build")
     assert project.find_recreated(project.cli, *UP) == NODES
     project.assert_nodes_print("built by Compose")
     assert project.find_recreated(project.compose, "up", "--detach") == set()
-    if ENGINE in CONTAINERD_ENGINES:
-        project.compose("build")  # another index of the same manifest
-        assert project.find_recreated(project.cli, *UP) == set()
 
     project.cli("send", "from the last image", "--timeout", "180")
     project.cli("verify", "--strict")
@@ -189,7 +185,7 @@ def test_compose_and_votesync_take_turns_on_a_standalone_project(project):
 
 
 @mark_long_unless("docker", "userns", "podman")  # one for each image store
-def test_the_cache_of_a_users_dockerfile_survives_the_removal_of_a_replaced_image(project):
+def test_each_edit_arrives_through_the_cache_and_the_clusters_data_changes_no_image(project):
     project.cli("generate", "--standalone", "--nodes", "1", "--clients", "0")
     project.edit("Dockerfile", "COPY Dockerfile .\n", "RUN date +%s%N > /built\nCOPY . /project\n")
     (project.directory / ".dockerignore").unlink()  # so the context has the cluster's data
@@ -205,8 +201,6 @@ def test_the_cache_of_a_users_dockerfile_survives_the_removal_of_a_replaced_imag
         builds.append(run_up())
     images, times = zip(*builds, strict=True)
     assert (len(set(images)), len(set(times))) == (3, 1)
-    listed = docker("images", "--all", "--quiet", "--no-trunc")
-    assert [image.removeprefix("sha256:") in listed for image in images] == [False, False, True]
     project.cli("send", "this changes the shared file", "--timeout", "180")
     assert "Everything is up to date" in project.cli(*UP).stdout
 

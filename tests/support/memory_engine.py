@@ -139,7 +139,7 @@ class MemoryContainers(Containers):
     def prepare_images(self, project, *, dry_run=False):
         return {}
 
-    def prepare_next_cluster(self, project):
+    def prepare_next_cluster(self, project, *, is_saved):
         return contextlib.nullcontext()
 
     def create_stopped(self, project, service):

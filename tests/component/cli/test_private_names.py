@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from votesync_cli.cluster.engines.docker.images.registry_auth import tolerate_failing_helpers, without_logins
+from votesync_cli.cluster.engines.docker.images.registry_auth import tolerate_failing_helpers
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.views.tui.application import Application, run_app
 
@@ -26,8 +26,7 @@ class FailingWithoutPrivateName(Failing):
 def test_a_docker_client_that_keeps_its_logins_elsewhere_is_still_usable():
     api = SimpleNamespace(logins={"registry": "secret"})
     tolerate_failing_helpers(api)
-    with without_logins(api):
-        assert api.logins == {"registry": "secret"}
+    assert api.logins == {"registry": "secret"}
 
 
 @pytest.mark.parametrize(("app", "error"), [(Failing, LookupError), (FailingWithoutPrivateName, RuntimeError)])

@@ -15,7 +15,7 @@ from tests.support.waiting import LIMIT
 
 UP = "up", "--engine", "docker", "--timeout", str(LIMIT), *OPTIONS
 MARK = "ENV MADE_BY=user\n"  # shows in a container that it runs an image of the user
-# It copies everything, and no .dockerignore keeps the cluster's data out.
+# It copies everything, and runs the source in `.votesync/image`.
 COPY_ALL = f"""\
 ARG BASE_IMAGE
 FROM ${{BASE_IMAGE}}
@@ -128,6 +128,7 @@ def add_build_argument(user):
 def copy_whole_project(user):
     user.generate()
     user.write("Dockerfile", COPY_ALL)
+    user.write(".dockerignore", "!.votesync/image\n")  # an upgrade step of 0.21.0
     user.override_build({"context": "."})
     user.start()
 

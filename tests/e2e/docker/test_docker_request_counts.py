@@ -56,10 +56,8 @@ def test_an_unchanged_up_and_down_through_compose_need_few_requests(
 
     unchanged = list_requests(cluster, "up", *UP)
     removal = list_requests(cluster, "down")
-    assert len(unchanged) <= 90
-    assert (
-        len([url for url in unchanged if "/images/" not in url]) <= 40
-    )  # the others depend on the builder and the image store
+    assert len(unchanged) <= 42
+    assert len([url for url in unchanged if "/images/" in url]) == 1  # the base image
     assert count_lists(unchanged)["containers/json"] <= 5
     assert len(removal) <= 55
     assert count_lists(removal)["containers/json"] <= 3

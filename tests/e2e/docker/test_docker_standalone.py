@@ -56,7 +56,7 @@ def test_up_runs_each_edit_whether_compose_or_votesync_started_the_nodes(make_cl
         print_at_start(cluster.directory, text)
         cluster.cli("up")
         assert text in read_node_log(cluster)
-    assert "Building" not in cluster.cli("up").stderr
+    assert "Everything is up to date" in cluster.cli("up").stdout
 
 
 @pytest.mark.long
@@ -77,23 +77,19 @@ def test_an_edit_that_compose_has_built_stays_in_its_project_until_up_moves_it_a
 
 
 @pytest.mark.long
-def test_restart_runs_an_edit_and_no_build_leaves_an_image_behind(make_cluster):
+def test_restart_runs_each_edit_of_a_project_that_compose_has_started(make_cluster):
     cluster = make_cluster("restarts")
     cluster.cli("generate", "--standalone", "--nodes", "2", "--clients", "0")
     cluster.compose("up", "--build", "-d")
-    images = []
     for text in (f"first edit of {cluster.name}", f"second edit of {cluster.name}"):  # so that no other test has built them
         print_at_start(cluster.directory, text)
         assert "created before an edit of node_runtime" in cluster.cli("restart", "0").stderr
         assert text not in read_node_log(cluster)
         cluster.cli("restart", "all")
         until(lambda text=text: text in read_node_log(cluster), "the edit runs")
-        images.append(cluster.inspect("cluster_sync_1")["Image"])
     cluster.cli("send", "the nodes are healthy")
     print_at_start(cluster.directory, "third edit")
     assert "created before an edit of node_runtime" in " ".join(cluster.cli("status").stdout.split())
-    cluster.cli("up")
-    assert set(images).isdisjoint(docker("images", "-aq", "--no-trunc").split())
 
 
 @pytest.mark.long

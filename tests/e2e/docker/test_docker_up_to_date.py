@@ -14,10 +14,16 @@ def list_planned_changes(cluster, *options):
     return [step["reason"] for step in cluster.rows("up", "--dry-run", *options) if step["kind"] != "nothing"]
 
 
+def start_with_compose(cluster):
+    """Let Compose create the containers, from the image that `up` builds."""
+    cluster.cli("up", "--engine", "docker", "--no-wait")
+    cluster.compose("up", "-d", "--force-recreate")
+
+
 def test_an_option_reaches_a_node_that_compose_has_started_and_looking_creates_nothing(make_cluster):
     cluster = make_cluster("option")
     cluster.cli("generate", *ALONE)
-    cluster.compose("up", "-d")
+    start_with_compose(cluster)
     assert list_planned_changes(cluster) == []
     assert list_planned_changes(cluster, "--clients", "1") == ["not created yet"]
     assert list_planned_changes(cluster, "--writer", "winner") == ["configuration changed"]
@@ -37,7 +43,7 @@ def test_an_option_reaches_a_node_that_compose_has_started_and_looking_creates_n
 def test_containers_of_compose_are_compared_although_the_compose_file_was_deleted(make_cluster):
     cluster = make_cluster("deleted")
     cluster.cli("generate", *ALONE)
-    cluster.compose("up", "-d")
+    start_with_compose(cluster)
     file = cluster.directory / "compose.yml"
     file.unlink()
     options = "--engine", "docker"  # the other settings are those of the containers
@@ -58,29 +64,16 @@ def test_an_edit_of_any_file_in_the_image_is_built_once_and_runs_in_every_servic
     cluster.cli("up", "--engine", "docker")
     helper.write_text("two")
     assert "Only a build can tell" in cluster.cli("up", "--dry-run").stderr
-    replaced = cluster.inspect("cluster_sync_1")["Image"]
     assert cluster.cli("up").stderr.count("Building the image") == 1
     for node in "cluster_sync_1", "cluster_sync_2":
         assert docker("exec", cluster.inspect(node)["Id"], "cat", "/helper.txt") == "two"
-    assert replaced not in docker("images", "--all", "--quiet", "--no-trunc")
     assert "Everything is up to date" in cluster.cli("up").stdout
     helper.chmod(0o755)
     cluster.cli("up")
     docker("exec", cluster.inspect("cluster_sync_1")["Id"], "test", "-x", "/helper.txt")
 
 
-def test_a_script_in_the_source_that_becomes_executable_is_built_again(make_cluster):
-    cluster = make_cluster("modes")
-    cluster.cli("generate", "--standalone", *ALONE)
-    script = cluster.directory / "node_runtime/hook.sh"
-    script.touch(0o644)
-    cluster.cli("up", "--engine", "docker", "--no-wait")
-    assert list_planned_changes(cluster) == []
-    script.chmod(0o755)
-    assert list_planned_changes(cluster) == ["its image has changed"]
-
-
-def test_a_name_of_the_user_is_kept_up_to_date_only_while_it_has_the_image_that_up_gave_it(make_image, make_cluster):
+def test_a_name_of_the_user_gets_votesyncs_image_only_while_it_has_none(make_image, make_cluster):
     cluster = make_cluster("named")
     name = make_image("named", f"FROM {cluster.variables['VOTESYNC_BASE_IMAGE']}\n")
     other_base = make_image("base", f"FROM {name}\nENV ONLY=a-variable\n")
@@ -91,23 +84,27 @@ def test_a_name_of_the_user_is_kept_up_to_date_only_while_it_has_the_image_that_
     assert "Pulling" not in cluster.cli("up", "--engine", "docker", "--no-wait").stderr
     first = find_image_id(name)
     cluster.variables["VOTESYNC_BASE_IMAGE"] = other_base
-    cluster.cli("up", "--no-wait")
-    assert find_image_id(name) != first
-
-    docker("tag", first, name)  # the user goes back to the older image
     assert f"Your image {name} is used as it is" in cluster.cli("up", "--no-wait").stderr
     assert find_image_id(name) == cluster.inspect(NODES[0])["Image"] == first
+
+    docker("rmi", "--force", name)
+    cluster.cli("up", "--no-wait")
+    assert "ONLY=a-variable" in cluster.inspect(NODES[0])["Config"]["Env"]
     cluster.cli("down")
 
 
-def test_a_dockerfile_that_extends_the_name_of_its_own_service_is_applied_once(make_cluster):
-    cluster = make_cluster("extends")
-    cluster.cli("up", "--engine", "docker", "--no-wait", *ALONE)
-    (cluster.directory / "Dockerfile").write_text(f"FROM {cluster.project.image}\nENV STEPS=${{STEPS}}x\n")
-    (cluster.directory / "compose.override.yml").write_text("services: {cluster_sync_1: {build: {context: .}}}")
-    for _ in range(2):
-        cluster.cli("up", "--no-wait")
-        assert "STEPS=x" in cluster.inspect(NODES[0])["Config"]["Env"]
+def test_restart_runs_an_edit_of_any_file_in_the_image_or_says_that_it_does_not(make_cluster, unshared_base_image):
+    cluster = make_cluster("restarted")
+    cluster.variables["VOTESYNC_BASE_IMAGE"] = unshared_base_image
+    cluster.cli("generate", "--standalone", "--nodes", "2", "--clients", "0")
+    script = cluster.directory / "node_runtime/hook.sh"
+    script.touch(0o644)
+    cluster.compose("up", "--build", "-d")
+    script.chmod(0o755)
+    assert "created before an edit" in cluster.cli("restart", "0").stderr
+    cluster.cli("restart", "all")
+    for node in NODES[:2]:
+        docker("exec", cluster.inspect(node)["Id"], "test", "-x", "node_runtime/hook.sh")
 
 
 def test_a_project_whose_dockerfile_was_built_starts_without_the_base_image(make_cluster, base_image):
@@ -121,9 +118,7 @@ def test_a_project_whose_dockerfile_was_built_starts_without_the_base_image(make
         cluster.cli("up", "--engine", "docker", "--no-wait")
     finally:
         docker("rmi", base)
-    assert "is used as it is, without any edit since its last build" in cluster.cli("up", "--no-wait").stderr
-    cluster.variables["VOTESYNC_BASE_IMAGE"] = f"{base}-mistyped"
-    cluster.cli("up", "--no-wait", code=4)
+    assert "will be used without any edit since the last build" in cluster.cli("up", "--no-wait").stderr
 
 
 def test_an_image_from_a_build_of_the_user_stays_when_that_build_is_taken_out(make_image, make_cluster, tmp_path):

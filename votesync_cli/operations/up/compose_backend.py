@@ -11,6 +11,7 @@ import contextlib
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from votesync_cli.advice import advise_fresh_start, format_command, format_compose_command, format_retry, quote_word
@@ -75,7 +76,6 @@ class ComposeBackend(Backend):
 
     def _ask_for_steps(self, *, dry_run: bool) -> Sequence[Operation]:
         """Find out what is going to happen, and return it. In a `dry_run`, the images have not been built."""
-        image_ids = self.find_image_ids(dry_run=dry_run)
         forecast = self.compose.forecast() if self.before else None
         self._is_guess = bool(self.before) and forecast is None
         if self._is_guess and dry_run:
@@ -90,7 +90,12 @@ class ComposeBackend(Backend):
                 log_suppressed_error()
             # The others are recreated too: their logs belong to the run that ends, and their network may be gone.
             self._left_to_compose = frozenset() if forecast.networks else forecast.recreated
-        return expect_steps(self.project, self.before, None if forecast is None else forecast.services, image_ids)
+        replaced = None if forecast is None else forecast.services
+        if not (dry_run or self._is_guess or replaced):  # the hashes and the images would only give the reasons
+            return expect_steps(self.project, self.before, replaced, {})
+        hashes = {each.service: each.config_hash for each in self.engine.observe_with_hashes(self.project)}
+        compared = [replace(each, config_hash=hashes.get(each.service, "")) for each in self.before]
+        return expect_steps(self.project, compared, replaced, self.find_image_ids(dry_run=dry_run))
 
     @contextlib.contextmanager
     def change_services(

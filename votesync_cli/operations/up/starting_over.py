@@ -34,7 +34,7 @@ def start_over(engine: Engine, draft: ComposeDraft, previous: ComposeProject, op
     services = engine.observe(project)
     moves = _plan_moves(engine, project, previous, services)
     if services:
-        _remove_old_cluster(engine, project, previous)
+        _remove_old_cluster(engine, draft, previous)
         old.is_removed = True
         services = engine.observe(project)
         moves = check_data(engine, project, services, Intent.DISCARD)  # the nodes wrote until they stopped
@@ -58,14 +58,15 @@ def _plan_moves(
     return check_data(engine, project, services, Intent.DISCARD)
 
 
-def _remove_old_cluster(engine: Engine, project: ComposeProject, previous: ComposeProject) -> None:
+def _remove_old_cluster(engine: Engine, draft: ComposeDraft, previous: ComposeProject) -> None:
     """Do what `down` does, once the images of the new cluster are there."""
+    project = draft.project
     with contextlib.ExitStack() as stack:
         try:
             with record_failed_update(project):
                 create_mounted_directories(project)  # the engine checks that it sees them
                 if engine.containers:
-                    stack.enter_context(engine.containers.prepare_next_cluster(project))
+                    stack.enter_context(engine.containers.prepare_next_cluster(project, is_saved=not draft.needs_write))
         except VotesyncError:
             print_progress("Nothing was stopped or moved. The services and the file are still those of the old code.")
             raise

@@ -8,7 +8,6 @@ import subprocess
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextvars import copy_context
-from pathlib import Path
 from typing import IO, NamedTuple
 
 from votesync_cli.programs import run_program, start_program
@@ -48,7 +47,6 @@ class ToolOutput(NamedTuple):
 
 def run_docker_tool(
     command: Sequence[str],
-    directory: Path | None,
     variables: Mapping[str, str],
     timeout: float | None = None,
     on_line: Callable[[str], None] = lambda _: None,
@@ -60,7 +58,7 @@ def run_docker_tool(
     environment = {**os.environ, **variables}
     try:
         process = start_program(
-            command, cwd=directory, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+            command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
         )
     except OSError as error:
         return ToolOutput(str(error), has_failed=True)

@@ -89,7 +89,7 @@ class LocalEngine(Engine, Processes):
         """Release the reserved ports; running services keep theirs."""
         self._reservations.release()
 
-    def check_start(self, project: ComposeProject, *, needs_hashes: bool = True) -> None:
+    def check_start(self, project: ComposeProject) -> None:
         services.require_declared_paths(project)
         Engine.check_start(self, project)
         if any(not service.command for service in project.services):

@@ -89,7 +89,7 @@ class SwarmEngine(Engine, RemoteHosts):
 
     # --- the project as a whole ---
 
-    def check_start(self, project: ComposeProject, *, needs_hashes: bool = True) -> None:
+    def check_start(self, project: ComposeProject) -> None:
         preflight.check_swarm_project(project)
 
     def prepare(self, project: ComposeProject) -> None:

@@ -1,7 +1,6 @@
 """Errors between votesync and a Docker Engine, over a real socket: each gives one sentence and one hint, never a traceback."""
 
 import contextlib
-import json
 import os
 import re
 import socket
@@ -22,7 +21,7 @@ from votesync_cli.cluster.engines.docker.labels import PROJECT, SERVICE, WORKING
 from votesync_cli.cluster.engines.docker.podman import advise_on_podman
 from votesync_cli.cluster.engines.docker.preflight import plain_compose_warnings, read_image_user
 from votesync_cli.cluster.engines.docker.sdk_errors import error_from_text
-from votesync_cli.cluster.project.services import Build, ComposeProject, Mount, Port, Service
+from votesync_cli.cluster.project.services import ComposeProject, Mount, Port, Service
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 
 NOWHERE = "unix:///nowhere/docker.sock"
@@ -215,34 +214,6 @@ def test_a_failed_pull_is_reported_with_a_reason_and_a_solution(fake, tmp_path):
     fake.on("POST", "/images/create", lambda exchange: exchange.fail(500, text))
     with pytest.raises(EnvironmentFault, match="The image img:1 is not on this machine and cannot be pulled: dial tcp: lookup"):
         fake.engine().prepare(project(tmp_path))
-
-
-def test_a_failed_build_leaves_no_unnamed_image(fake, tmp_path):
-    (tmp_path / "Dockerfile").write_text("FROM base\n")
-    output = [
-        "Step 1/6 : FROM base\n",
-        " ---> 00000000000a\n",
-        "Step 2/6 : USER root\n",
-        " ---> Using cache\n",
-        " ---> 00000000000b\n",
-        "Step 3/6 : RUN true\n",
-        " ---> Running in 0000000000c1\n",
-        " ---> Removed intermediate container 0000000000c1\n",
-        " ---> 00000000000c\n",
-        "Step 4/6 : COPY a b\n",
-        " ---> 00000000000d\n",
-        "Step 5/6 : RUN false\n",
-        " ---> Running in 0000000000c2\n",
-    ]
-    events = [*({"stream": text} for text in output), {"error": "The command '/bin/sh -c false' returned a non-zero code: 1"}]
-    fake.on("GET", "/images/img:1/json", lambda exchange: exchange.fail(404, "No such image: img:1"))
-    fake.on("POST", "/build", lambda exchange: exchange.stream(json.dumps(event).encode() + b"\r\n" for event in events))
-    fake.on("DELETE", "/images/.*", [])
-    with pytest.raises(EnvironmentFault, match="`RUN false`: its command ended with exit code 1"):
-        fake.engine().prepare(project(tmp_path, service(build=Build(tmp_path))))
-    removed = [line.partition("?")[0] for line in fake.asked if line.startswith("DELETE")]
-    assert removed == ["DELETE /images/00000000000d", "DELETE /images/00000000000c"]
-    assert all("noprune=True" in line for line in fake.asked if line.startswith("DELETE")), "parents may be somebody's base"
 
 
 def test_a_container_killed_by_the_oom_killer_is_recognized(fake, tmp_path):

@@ -3,9 +3,11 @@
 import base64
 import contextlib
 import hashlib
+import io
 import json
 import os
 import sys
+import tarfile
 from dataclasses import replace
 from pathlib import PureWindowsPath
 
@@ -19,10 +21,9 @@ from votesync_cli.cluster.engines.docker.containers import ContainerFinder
 from votesync_cli.cluster.engines.docker.contexts import find_endpoint
 from votesync_cli.cluster.engines.docker.create import Isolation, create_request
 from votesync_cli.cluster.engines.docker.engine import DockerEngine
-from votesync_cli.cluster.engines.docker.images.build_context import image_name, write_context
-from votesync_cli.cluster.engines.docker.images.identity import find_images
+from votesync_cli.cluster.engines.docker.images.build_context import image_name
+from votesync_cli.cluster.engines.docker.images.lookup import find_images
 from votesync_cli.cluster.engines.docker.images.provision import ensure_images
-from votesync_cli.cluster.engines.docker.images.record import ImageRecord, read_image_record, write_image_record
 from votesync_cli.cluster.engines.docker.preflight import check_mounts
 from votesync_cli.cluster.engines.docker.sdk_errors import error_from_text, translate_sdk_errors
 from votesync_cli.cluster.engines.swarm.manager import SwarmManager
@@ -63,7 +64,7 @@ def fake(tmp_path, monkeypatch):
 
         def make_image(exchange):
             path, _, query = exchange.path.partition("?")
-            engine.sent[path] = {"query": query, **exchange.headers}
+            engine.sent[path] = {"query": query, "body": exchange.body, **exchange.headers}
             engine.on("GET", "/images/.*/json", {"Id": "sha256:1", "Config": {}})
             exchange.stream([b'{"status": "done"}\r\n'])
 
@@ -86,34 +87,70 @@ def connected(directory, config):
 # --- building and inspecting images ---
 
 
-def prepare_buildkit(fake, tmp_path, script):
-    """Return a generated project, and install a docker command with buildx whose build ends with this script."""
-    announce = "echo '#5 [2/5] WORKDIR /opt'"
-    docker = tmp_path / "bin/docker"
-    docker.write_text(f'#!/bin/sh\n[ "$1" = buildx ] && exec echo v0.30\n{announce}; {announce}; {script}\n', "utf-8")
-    docker.chmod(0o755)
-    name = image_name("python:3.12-slim")
-    project = generated(tmp_path, image=name)
-    write_context(project.build.context)
+def project_with_base(fake, directory):
+    """Return a generated project, whose base image the engine has."""
     fake.on("GET", "/images/python:3.12-slim/json", {"Id": "sha256:0"})
-    return project
+    return generated(directory, image=image_name("python:3.12-slim"))
 
 
-def test_a_failure_of_buildkit_is_reported_without_another_build(fake, tmp_path):
-    project = prepare_buildkit(fake, tmp_path, "echo 'ERROR: failed to solve: no session'; exit 1")
-    with connected(tmp_path, {}) as api, pytest.raises(EnvironmentFault, match=r"could not build \S+: no session") as raised:
-        ensure_images(api, project)
-    assert "DOCKER_BUILDKIT=0" in raised.value.hint
+def install_docker(directory, build="", *, has_buildx=False):
+    """Install a docker command whose build runs this script, and return the file in which it notes each build."""
+    note = f'echo "$BUILDX_NO_DEFAULT_ATTESTATIONS/$DOCKER_BUILDKIT $*" >> "{directory}/builds"'
+    script = f'#!/bin/sh\n[ "$1" = buildx ] && echo v0.30 && exit {int(not has_buildx)}\n{note}\n{build}\n'
+    (directory / "bin/docker").write_text(script, "utf-8")
+    return directory / "builds"
+
+
+def test_votesyncs_own_image_needs_no_docker_command_and_its_files_are_roots(fake, tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", "")
+    with connected(tmp_path, {}) as api:
+        ensure_images(api, project_with_base(fake, tmp_path))
+    with tarfile.open(fileobj=io.BytesIO(fake.sent["/build"]["body"])) as archive:
+        assert {member.uid for member in archive} == {0}
+        assert "node_runtime/daemon.py" in archive.getnames()
+
+
+def test_a_users_dockerfile_needs_the_docker_command(fake, tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", "")
+    with connected(tmp_path, {}) as api, pytest.raises(EnvironmentFault, match="The docker command is needed"):
+        ensure_images(api, project_with(tmp_path, "build: ."))
+
+
+@pytest.mark.parametrize(
+    ("engine", "has_buildx", "beginning"),
+    [
+        pytest.param("Engine", True, "1/ build --load", id="buildx"),
+        pytest.param("Engine", False, "1/ build --force-rm", id="the classic builder"),
+        pytest.param("Podman Engine", True, "1/0 build --force-rm", id="Podman beside buildx"),
+    ],
+)
+def test_without_compose_docker_builds_as_the_file_says(fake, tmp_path, monkeypatch, engine, has_buildx, beginning):
+    monkeypatch.setenv("BUILDX_NO_DEFAULT_ATTESTATIONS", "0")
+    monkeypatch.delenv("DOCKER_BUILDKIT", raising=False)
+    fake.on("GET", "/version", {"ApiVersion": "1.41", "Components": [{"Name": engine}]})
+    builds = install_docker(tmp_path, has_buildx=has_buildx)
+    with connected(tmp_path, {}) as api:
+        ensure_images(api, project_with(tmp_path, "build: {context: x, dockerfile: mine, target: small, args: {A: b}}"))
+    options = f"--tag img --file {tmp_path}/x/mine --build-arg A=b --target small {tmp_path}/x"
+    assert builds.read_text("utf-8") == f"{beginning} {options}\n"
     assert "/build" not in fake.sent
 
 
-def test_the_classic_builder_builds_if_the_docker_command_uses_another_engine(fake, tmp_path, progress):
-    project = prepare_buildkit(fake, tmp_path, "exit 0")
+def test_without_a_network_only_an_image_that_exists_is_used(fake, tmp_path, progress):
+    install_docker(tmp_path, "echo 'ERROR: failed to solve: base: failed to do request'; exit 1")
     with connected(tmp_path, {}) as api:
-        ensure_images(api, project)
-    note = f"note: BuildKit has built {image_name('python:3.12-slim')} on another engine. Using the classic builder."
-    assert progress[1:] == ["Step 2/5: WORKDIR /opt", note]
-    assert "/build" in fake.sent
+        with pytest.raises(EnvironmentFault, match="cannot reach a registry"):
+            ensure_images(api, project_with(tmp_path, "build: ."))
+        fake.on("GET", "/images/img/json", {"Id": "sha256:1"})
+        ensure_images(api, project_with(tmp_path, "build: ."))
+    assert progress[-1].endswith("So img will be used without any edit since the last build.")
+
+
+def test_an_image_that_exists_does_not_hide_a_mistake_in_the_dockerfile(fake, tmp_path):
+    install_docker(tmp_path, "echo 'dockerfile parse error on line 2'; exit 1")
+    fake.on("GET", "/images/img/json", {"Id": "sha256:1"})
+    with connected(tmp_path, {}) as api, pytest.raises(EnvironmentFault, match="parse error"):
+        ensure_images(api, project_with(tmp_path, "build: ."))
 
 
 def test_an_image_is_inspected_once_for_all_of_its_tags(fake, tmp_path):
@@ -149,9 +186,7 @@ def test_only_an_image_from_which_the_labels_may_be_inherited_is_inspected(fake,
 
 @pytest.mark.parametrize("config", [{"credsStore": "missing"}, {"credHelpers": {"gcr.io": "expired"}}], ids=str)
 def test_the_node_image_is_built_without_asking_a_credential_helper(fake, tmp_path, config, progress):
-    project = generated(tmp_path, image=image_name("python:3.12-slim"))
-    write_context(project.build.context)
-    fake.on("GET", "/images/python:3.12-slim/json", {"Id": "sha256:0"})
+    project = project_with_base(fake, tmp_path)
     with connected(tmp_path, config) as api:
         ensure_images(api, project)
     assert "networkmode=none" in fake.sent["/build"]["query"]
@@ -173,17 +208,6 @@ def test_a_working_helper_is_used_for_a_pull(fake, tmp_path):
     with connected(tmp_path, {"credsStore": "working"}) as api:
         ensure_images(api, project_with(tmp_path))
     assert json.loads(base64.urlsafe_b64decode(fake.sent["/images/create"]["X-Registry-Auth"]))["Password"] == "open sesame"
-
-
-def test_the_dockerfile_of_a_user_is_built_as_the_file_says_and_with_the_logins_that_work(fake, tmp_path):
-    (tmp_path / "x").mkdir()
-    (tmp_path / "x" / "my.Dockerfile").write_text("FROM mine.invalid/base AS small\n", "utf-8")
-    with connected(tmp_path, {"credHelpers": {"gcr.io": "expired", "mine.invalid": "working"}}) as api:
-        ensure_images(api, project_with(tmp_path, "build: {context: x, dockerfile: my.Dockerfile, target: small}"))
-    query = fake.sent["/build"]["query"].split("&")
-    assert {"dockerfile=my.Dockerfile", "target=small"} <= set(query)
-    assert "networkmode=none" not in query, "its RUN steps may install packages"
-    assert list(json.loads(base64.urlsafe_b64decode(fake.sent["/build"]["X-Registry-Config"]))) == ["mine.invalid"]
 
 
 def test_a_service_of_a_swarm_is_created_although_the_helper_fails(fake, tmp_path):
@@ -249,45 +273,32 @@ def stream_events(*events):
 
 
 @pytest.mark.parametrize("path", ["/build", "/images/create"])
-def test_an_error_is_noticed_without_its_deprecated_field(fake, tmp_path, path):
-    (tmp_path / "Dockerfile").write_text("FROM base\n", "utf-8")
-    fake.on("POST", path, stream_events({"errorDetail": {"message": "it broke"}}))
-    with pytest.raises(EnvironmentFault, match="it broke"), connected(tmp_path, {}) as api:
-        ensure_images(api, project_with(tmp_path, "build: ." if path == "/build" else ""))
+@pytest.mark.parametrize(
+    ("answer", "message"),
+    [
+        pytest.param(stream_events({"errorDetail": {"message": "it broke"}}), "it broke", id="without the deprecated field"),
+        pytest.param(lambda exchange: exchange.stream([b'{"stream": "Ste']), "Unterminated string", id="cut within an event"),
+    ],
+)
+def test_an_error_in_a_stream_is_reported(fake, tmp_path, path, answer, message):
+    fake.on("POST", path, answer)
+    with pytest.raises(EnvironmentFault, match=message), connected(tmp_path, {}) as api:
+        ensure_images(api, project_with_base(fake, tmp_path) if path == "/build" else project_with(tmp_path))
 
 
 def test_a_failed_build_shows_the_output_of_its_last_step_as_text(fake, tmp_path, progress):
-    (tmp_path / "Dockerfile").write_text("FROM base\nRUN make\n", "utf-8")
-    output = "Step 1/2 : FROM base\n", "Step 2/2 : RUN make\n", "\x1b[91mno rule\x07\n\x1b[0m"
-    fake.on("POST", "/build", stream_events(*({"stream": text} for text in output), {"error": "code 2"}))
+    install_docker(tmp_path, r"printf 'Step 1/2 : FROM base\nStep 2/2 : RUN make\n\033[91mno rule\007\ncode 2\n'; exit 1")
     with pytest.raises(EnvironmentFault, match="code 2"), connected(tmp_path, {}) as api:
         ensure_images(api, project_with(tmp_path, "build: ."))
-    assert progress[-3:] == ["Step 2/2: RUN make", "  build | Step 2/2 : RUN make", "  build | no rule"]
+    assert progress[-4:-1] == ["Step 2/2: RUN make", "  build | Step 2/2 : RUN make", "  build | no rule"]
 
 
-@pytest.mark.parametrize(
-    ("line", "answer"),
-    [
-        ("RUN --mount=type=cache,target=/x make", stream_events({"error": "the --mount option requires BuildKit."})),
-        ("COPY --link a b", lambda exchange: exchange.fail(400, "dockerfile parse error line 2: Unknown flag: link")),
-        ("RUN <<EOF\nmake\nEOF", lambda exchange: exchange.fail(400, "parse error line 3: unknown instruction: MAKE")),
-    ],
-)
-def test_a_dockerfile_that_needs_buildkit_gets_a_hint(fake, tmp_path, line, answer):
-    (tmp_path / "Dockerfile").write_text(f"FROM base\n{line}\n", "utf-8")
-    fake.on("POST", "/build", answer)
+@pytest.mark.parametrize("error", ["the --mount option requires BuildKit.", "parse error line 2: Unknown flag: link"])
+def test_a_dockerfile_that_needs_buildkit_gets_a_hint(fake, tmp_path, error):
+    install_docker(tmp_path, f"echo '{error}'; exit 1")
     with pytest.raises(EnvironmentFault, match="needs BuildKit") as raised, connected(tmp_path, {}) as api:
         ensure_images(api, project_with(tmp_path, "build: ."))
     assert "buildx" in raised.value.hint
-    assert "docker build --tag" in raised.value.hint
-
-
-@pytest.mark.parametrize("path", ["/build", "/images/create"])
-def test_a_stream_that_is_cut_within_an_event_is_no_internal_error(fake, tmp_path, path):
-    (tmp_path / "Dockerfile").write_text("FROM base\n", "utf-8")
-    fake.on("POST", path, lambda exchange: exchange.stream([b'{"stream": "Ste']))
-    with pytest.raises(EnvironmentFault, match="Unterminated string"), connected(tmp_path, {}) as api:
-        ensure_images(api, project_with(tmp_path, "build: ." if path == "/build" else ""))
 
 
 def test_a_bug_of_votesync_is_not_blamed_on_docker():
@@ -437,32 +448,3 @@ def test_the_check_of_the_mounts_sends_the_paths_that_the_containers_get(fake, t
 )
 def test_complaints_about_a_setup_are_translated(explanation, message):
     assert error_from_text(explanation, "create a").message == message
-
-
-def test_an_image_that_another_project_removes_at_the_same_moment_is_no_error(fake, tmp_path):
-    """The answer is that of `Delete` in moby's image/store.go."""
-    project = project_with(tmp_path)
-    write_image_record(project.state_dir, ImageRecord(created=["sha256:1"]))
-    fake.on("GET", "/images/json", [{"Id": "sha256:1"}])
-    fake.on("GET", "/images/sha256:1/json", {"Id": "sha256:1"})
-    fake.on("DELETE", "/images/sha256:1", lambda exchange: exchange.fail(500, "input/output error"))
-    with contextlib.closing(fake.engine()) as engine:
-        with pytest.raises(EnvironmentFault, match="input/output error"):
-            engine.remove_replaced_images(project)
-        fake.on("GET", "/images/sha256:1/json", lambda exchange: exchange.fail(404, "No such image: sha256:1"))
-        fake.on("DELETE", "/images/sha256:1", lambda exchange: exchange.fail(500, "unrecognized image ID sha256:1"))
-        engine.remove_replaced_images(project)
-    assert read_image_record(project.state_dir).created == []
-
-
-def test_images_are_listed_again_if_another_project_removes_one_meanwhile(fake, tmp_path):
-    project = project_with(tmp_path)
-    write_image_record(project.state_dir, ImageRecord(created=["sha256:1"]))
-    errors = ["NotFound: content digest sha256:2: not found"] * 2
-    fake.on("GET", "/images/json", lambda exchange: exchange.fail(500, "input/output error"))
-    with contextlib.closing(fake.engine()) as engine:
-        with pytest.raises(EnvironmentFault, match="list the images: input/output error"):
-            engine.remove_replaced_images(project)
-        fake.on("GET", "/images/json", lambda exchange: exchange.fail(404, errors.pop()) if errors else exchange.say([]))
-        engine.remove_replaced_images(project)
-    assert errors == read_image_record(project.state_dir).created == []

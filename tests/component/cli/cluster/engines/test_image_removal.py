@@ -1,15 +1,13 @@
-"""Which tags and images a project removes. The answers are those of `ImageList` and `ImageDelete` in the Engine API."""
+"""Which tags a project removes. The answers are those of `ImageList` and `ImageDelete` in the Engine API."""
 
-import threading
 from types import SimpleNamespace
 
 import pytest
 from docker.errors import APIError, NotFound
 
 from tests.support.sketches import sketch_project
-from votesync_cli.cluster.engines.docker.images.record import ImageRecord, read_image_record, write_image_record
-from votesync_cli.cluster.engines.docker.images.removal import remove_project_tags, remove_replaced_images
-from votesync_cli.errors import EnvironmentFault, VotesyncError
+from votesync_cli.cluster.engines.docker.images.removal import remove_project_tags
+from votesync_cli.errors import VotesyncError
 
 pytestmark = pytest.mark.smoke
 
@@ -30,32 +28,21 @@ class ImageStore:
     def __init__(self, images, used=(), failures=0):
         self.stored = {name: {"Id": name} | fields for name, fields in images.items()}
         self.used = used
-        self.thread = threading.current_thread()
         self.failures = failures
         self.removed = []
 
-    def images(self, name=None, all=False, filters=None):
+    def images(self, name):
         if self.failures:
             self.failures -= 1
             raise make_error(404)
-        if filters:
-            return [image for image in self.stored.values() if filters["dangling"] != ("RepoTags" in image)]
-        return [image for image in self.stored.values() if all or "RepoTags" in image]
+        return list(self.stored.values())
 
     def containers(self, all):
         return [{"Image": tag} for tag in self.used if all]
 
-    def inspect_image(self, name):
-        if name not in self.stored:
-            raise make_error(404)
-        return self.stored[name]
-
     def remove_image(self, name, noprune):
         assert noprune, "its parents may be in the cache"
         image = self.stored.get(name, {})
-        assert "ParentId" not in image or threading.current_thread() is self.thread, "the steps of a build go one by one"
-        if image.get("vanishes"):
-            del self.stored[name]
         if "status" in image:
             raise make_error(image["status"])
         self.removed.append(name)
@@ -89,65 +76,6 @@ def test_a_tag_that_cannot_be_removed_is_no_error(tmp_path, status):
     api = ImageStore({"a": {"RepoTags": [SHARED, OWN]}, OWN: {"status": status}})
     remove_project_tags(api, sketch_project(tmp_path))
     assert api.removed == []
-
-
-@pytest.mark.parametrize(
-    ("images", "record", "removed", "remembered"),
-    [
-        pytest.param(
-            {"a": {}, "b": {}, "foreign": {}}, {}, "ab", "", id="both were replaced, beside an image of somebody else"
-        ),
-        pytest.param({"a": {"RepoTags": ["mine"]}}, {}, "", "a", id="the user has tagged a"),
-        pytest.param(
-            {"a": {"status": 409}, "b": {"status": 500, "vanishes": True}},
-            {},
-            "",
-            "a",
-            id="a container uses a, and somebody else removes b",
-        ),
-        pytest.param({"a": {}, "b": {}}, {"cache": {"image": ["a"]}}, "b", "a", id="the cache of the last build has a"),
-        pytest.param(
-            {"a": {}, "b": {"ParentId": "a", "RepoTags": ["<none>:<none>"]}},
-            {"cache": {"image": ["c"]}},
-            "ab",
-            "",
-            id="both are steps of an outdated build",
-        ),
-        pytest.param(
-            {"a": {}, "b": {"ParentId": "a", "RepoTags": ["mine"]}},
-            {"cache": {"image": ["c"]}},
-            "",
-            "ab",
-            id="a is the parent of an image that the user has tagged",
-        ),
-        pytest.param(
-            {"a": {}, "c": {"ParentId": "a"}},
-            {"cache": {"image": ["c"]}},
-            "",
-            "a",
-            id="a is the parent of an image in the cache",
-        ),
-    ],
-)
-def test_a_built_image_is_removed_only_if_nothing_needs_it(tmp_path, images, record, removed, remembered):
-    """The project has built the images a and b. It remembers those that it may have to remove later.
-
-    An image is needed if it has a name, is in the `cache` of a service's last build, or is the parent of such an image.
-    """
-    project = sketch_project(tmp_path)
-    write_image_record(project.state_dir, ImageRecord(created=["a", "b"], **record))
-    api = ImageStore(images)
-    remove_replaced_images(api, project)
-    assert sorted(api.removed) == list(removed)
-    assert read_image_record(project.state_dir).created == list(remembered)
-
-
-def test_the_engine_is_asked_only_if_there_is_an_image_and_its_failure_is_reported(tmp_path):
-    project = sketch_project(tmp_path)
-    remove_replaced_images(None, project)
-    write_image_record(project.state_dir, ImageRecord(created=["a"]))
-    with pytest.raises(EnvironmentFault, match="remove a replaced image"):
-        remove_replaced_images(ImageStore({"a": {"status": 500}}), project)
 
 
 def test_the_images_are_listed_again_if_somebody_removes_one_meanwhile(tmp_path):

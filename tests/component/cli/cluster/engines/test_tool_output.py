@@ -19,7 +19,7 @@ def test_the_reason_is_the_last_line_that_is_neither_a_warning_nor_routine():
 
 
 def test_a_program_that_takes_too_long_is_ended():
-    output = run_docker_tool([sys.executable, "-c", "import threading; threading.Event().wait()"], None, {}, timeout=0.01)
+    output = run_docker_tool([sys.executable, "-c", "import threading; threading.Event().wait()"], {}, timeout=0.01)
     assert (output.has_failed, output.has_timed_out) == (True, True)
 
 

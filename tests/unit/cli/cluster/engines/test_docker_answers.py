@@ -4,10 +4,10 @@ import pytest
 
 from votesync_cli.cluster.engines.docker import labels
 from votesync_cli.cluster.engines.docker.container_facts import read_container_facts
-from votesync_cli.cluster.engines.docker.images.build_output import explain_failed_build, split_steps
-from votesync_cli.cluster.engines.docker.images.identity import choose_manifest, identify_container_image
-from votesync_cli.cluster.engines.docker.images.pull import PullProgress
+from votesync_cli.cluster.engines.docker.images.build_output import explain_failed_build, explain_tool_failure, find_last_step
+from votesync_cli.cluster.engines.docker.images.pull import PullProgress, RegistryUnreachable
 from votesync_cli.cluster.engines.docker.sdk_errors import error_from_text, known_error
+from votesync_cli.cluster.engines.docker.tool_output import ToolOutput
 from votesync_cli.cluster.project.services import Build
 
 # --- pulls ---
@@ -55,13 +55,8 @@ PODMAN_OUTPUT = (
 
 
 @pytest.mark.parametrize("output", [DOCKER_OUTPUT, PODMAN_OUTPUT], ids=["docker", "podman"])
-def test_the_steps_of_a_build_and_their_new_layers_are_found(output):
-    assert [(step.number, step.total, step.instruction, step.new_layer) for step in split_steps(output)] == [
-        (1, 4, "FROM base", ""),
-        (2, 4, "USER root", ""),
-        (3, 4, "RUN make", "00000000000c"),
-        (4, 4, "COPY a b", ""),
-    ]
+def test_the_last_step_of_a_build_is_found(output):
+    assert find_last_step(output).instruction == "COPY a b"
 
 
 def not_copied(path):
@@ -107,8 +102,8 @@ def test_a_failed_build_names_its_own_cause(tmp_path, engine, instruction, error
     for name in (".dockerignore", "notes.txt"):
         (tmp_path / name).touch()
     (tmp_path / "Dockerfile").write_text("ARG BASE_IMAGE\nFROM $BASE_IMAGE\n", "utf-8")
-    (step,) = split_steps(f"Step 2/2 : {instruction}\n")
-    error = explain_failed_build(errors[engine], step, "img", Build(tmp_path, {"BASE_IMAGE": "base"}), is_ours=False)
+    step = find_last_step(f"Step 2/2 : {instruction}\n")
+    error = explain_failed_build(errors[engine], step, Build(tmp_path, {"BASE_IMAGE": "base"}), is_ours=False)
     assert message in error.message
     assert hint in error.hint
 
@@ -127,9 +122,28 @@ def test_a_failed_build_names_its_own_cause(tmp_path, engine, instruction, error
 )
 def test_the_engine_is_blamed_only_if_the_dockerfile_cannot_be_the_cause(tmp_path, text, output, is_ours, hint):
     (tmp_path / "Dockerfile").touch()
-    error = explain_failed_build(text, next(iter(split_steps(output)), None), "img", Build(tmp_path), is_ours=is_ours)
+    error = explain_failed_build(text, find_last_step(output), Build(tmp_path), is_ours=is_ours)
     assert text in error.message
     assert hint in error.hint
+
+
+NO_ANSWER = 'Head "https://hub/v2/x/manifests/1": dial tcp: lookup hub on 10.0.0.1:53: no such host'
+
+
+@pytest.mark.parametrize(
+    ("output", "is_offline"),
+    [
+        pytest.param(f"failed to solve: x:1: failed to do request: {NO_ANSWER}", True, id="BuildKit"),
+        pytest.param('Step 1/2 : FROM x\nGet "https://hub/v2/": context deadline exceeded', True, id="the classic builder"),
+        pytest.param('STEP 1/2: FROM x\npinging container registry hub: Get "https://hub/v2/": EOF', True, id="Podman"),
+        pytest.param("failed to solve: x:1: docker.io/library/x:1: not found", False, id="a mistyped base"),
+        pytest.param('Step 1/2 : FROM x\nHead "https://hub/v2/x/manifests/1": unauthorized', False, id="no login"),
+        pytest.param(f"Step 2/2 : ADD https://hub/new.zip /\n{NO_ANSWER}", False, id="a step that needs the network"),
+    ],
+)
+def test_a_build_is_offline_only_if_the_registry_of_its_base_does_not_answer(tmp_path, output, is_offline):
+    error = explain_tool_failure(ToolOutput(output, has_failed=True), Build(tmp_path))
+    assert isinstance(error, RegistryUnreachable) is is_offline
 
 
 # --- ports ---
@@ -141,35 +155,7 @@ def test_a_current_docker_names_the_port_that_is_taken(address):
     assert error_from_text(text, "start a node").message == "Port 10001 is already in use."
 
 
-# --- images and containers ---
-
-
-def manifest(digest, architecture, variant=None, *, kind="image", is_available=True):
-    platform = {"os": "linux", "architecture": architecture, **({"variant": variant} if variant else {})}
-    return {"ID": digest, "Kind": kind, "Available": is_available, "ImageData": {"Platform": platform}}
-
-
-@pytest.mark.parametrize(
-    ("manifests", "expected"),
-    [
-        ([], "index"),
-        ([manifest("signed", "unknown", kind="attestation"), manifest("only", "amd64")], "only"),
-        ([manifest("absent", "arm", "v7", is_available=False), manifest("only", "amd64")], "only"),
-        ([manifest("other", "amd64"), manifest("older", "arm", "v6"), manifest("ours", "arm", "v7")], "ours"),
-        ([manifest("one", "amd64"), manifest("two", "s390x")], "index"),
-    ],
-)
-def test_an_index_stands_for_the_manifest_that_compose_chooses(manifests, expected):
-    # docker/compose 5.5, pkg/compose/images.go, matchLocalManifest.
-    assert (
-        choose_manifest({"Id": "index", "Os": "linux", "Architecture": "arm", "Variant": "v7", "Manifests": manifests})
-        == expected
-    )
-
-
-def test_a_container_is_identified_by_its_manifest_if_the_engine_names_one():
-    assert identify_container_image({"Image": "index", "ImageManifestDescriptor": {"digest": "manifest"}}) == "manifest"
-    assert identify_container_image({"Image": "config"}) == "config"
+# --- containers ---
 
 
 @pytest.mark.parametrize(

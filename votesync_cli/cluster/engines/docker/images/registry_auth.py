@@ -38,9 +38,7 @@ class _Logins(AuthConfig):
         return None
 
     def get_all_credentials(self) -> dict[str, Any]:
-        registries = [*self.auths, *self.cred_helpers]  # `docker login` lists a registry under `auths` even with a helper
-        logins = {registry: self.resolve_authconfig(registry) for registry in registries}
-        return {registry: login for registry, login in logins.items() if login}
+        return {}  # the SDK would ask every helper before it builds votesync's image, whose base is there already
 
     @contextlib.contextmanager
     def _tolerating(self, helper: str | None, registry: str) -> Iterator[None]:
@@ -68,17 +66,3 @@ def tolerate_failing_helpers(api: Any) -> None:
     The SDK has no public way to set its logins. If a later one keeps them elsewhere, it handles them in its own way.
     """
     api._auth_configs = _Logins(dict(getattr(api, "_auth_configs", {})))
-
-
-@contextlib.contextmanager
-def without_logins(api: Any) -> Iterator[None]:
-    """Ask no credential helper during the block. For a build, the SDK would ask all of them.
-
-    The client must have been passed to `tolerate_failing_helpers`.
-    """
-    logins = api._auth_configs
-    api._auth_configs = _Logins({})
-    try:
-        yield
-    finally:
-        api._auth_configs = logins
