@@ -178,7 +178,12 @@ IMPORTERS = {
     "cryptography": ("votesync_cli/cluster/project/certificates",),
     "docker": ("votesync_cli/cluster/engines/docker/", "votesync_cli/cluster/engines/swarm/"),
     "psutil": ("votesync_cli/cluster/engines/local/", "votesync_cli/lab/capacity", "votesync_cli/lab/live/network"),
-    "rich": ("votesync_cli/views/", "votesync_cli/notes", "votesync_cli/progress", "votesync_cli/evidence/reading/connections"),
+    "rich": (
+        "votesync_cli/views/",
+        "votesync_cli/result",
+        "votesync_cli/progress",
+        "votesync_cli/evidence/reading/connections",
+    ),
     "segno": ("votesync_cli/lab/live/",),
     "starlette": ("votesync_cli/lab/live/",),
     "textual": ("votesync_cli/views/tui/", "votesync_cli/views/top/screen", "votesync_cli/views/top/listing"),

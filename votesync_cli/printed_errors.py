@@ -180,3 +180,9 @@ def excerpt_output(parts: Iterable[str]) -> tuple[str, ...]:
         around_error += lines[:missing]
         last.extend(lines[missing:])
     return tuple(line[: 2 * LINE_LENGTH].rstrip("\r") for line in (*around_error, *last))
+
+
+def escape_for_terminal(text: str) -> str:
+    """Shorten a line of a node, and escape whatever a terminal would interpret."""
+    shown = "".join(char if char.isprintable() else repr(char)[1:-1] for char in text[:LINE_LENGTH].expandtabs(4))
+    return shown if len(text) <= LINE_LENGTH else f"{shown}…"

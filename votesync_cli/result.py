@@ -64,6 +64,37 @@ class FileContent:
 PagePart = str | Table | Quote | FileContent
 
 
+def align_table(table: Table) -> list[str]:
+    """Return the lines of a table, for a message that is only text."""
+    from rich.cells import cell_len  # only now, so that commands start quickly
+
+    rows = [tuple(map(str.upper, table.columns)), *table.rows]
+    columns = []
+    for name, cells in zip(table.columns, zip(*rows, strict=True), strict=True):
+        width = max(map(cell_len, cells))
+        padded = [(cell, " " * (width - cell_len(cell))) for cell in cells]
+        columns.append([padding + cell if name in table.right else cell + padding for cell, padding in padded])
+    return ["  ".join(cells).rstrip() for cells in zip(*columns, strict=True)]
+
+
+def format_quote(quoted: Iterable[tuple[str, str]]) -> str:
+    """Return quoted lines as a text that can follow a sentence."""
+    return "".join(f"\n  {service} | {line}" for service, line in quoted)
+
+
+def join_parts(parts: Iterable[PagePart]) -> list[str]:
+    """Return each sentence as a text, with the tables and the quotes that follow it."""
+    texts: list[str] = []
+    for part in parts:
+        if isinstance(part, Table):
+            texts[-1] = "\n".join([texts[-1], *align_table(part)])
+        elif isinstance(part, Quote):
+            texts[-1] += format_quote(part.lines)
+        else:
+            texts.append(str(part))
+    return texts
+
+
 class Result(Protocol):
     """What a command returns, and `typer_adapter.py` prints."""
 

@@ -5,10 +5,10 @@ from pathlib import Path
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
-from votesync_cli.verify.verdict import Report
+from votesync_cli.verify.verdict import CheckedFile
 
 
-def verified(directory: Path, blocks: list[bytes]) -> Report:
+def verified(directory: Path, blocks: list[bytes]) -> CheckedFile:
     """What `verify` says about these blocks by the history in the directory."""
     output = directory / "output.txt"
     output.write_bytes(b"".join(blocks) + SEPARATOR)

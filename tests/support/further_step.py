@@ -4,7 +4,7 @@ import json
 import shlex
 
 from tests.support.cli import python
-from votesync_cli.verify.conclusion import Result
+from votesync_cli.verify.decision import Result
 
 
 def run_check(directory, words):

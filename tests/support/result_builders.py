@@ -22,13 +22,12 @@ from votesync_cli.lab.grade.card import ScenarioResult
 from votesync_cli.lab.grade.failure_report import FailureReport as Story
 from votesync_cli.lab.grade.judge import Grade, PromiseGrade
 from votesync_cli.lab.grade.promises import PROMISES
-from votesync_cli.notes import Note
-from votesync_cli.operations.run_outcome import apply_facts
 from votesync_cli.operations.sending.lines import describe_replies
 from votesync_cli.result import CommandResult, Result, Said
+from votesync_cli.verify.judge import judge_run
 from votesync_cli.verify.run_facts import RunFacts, RunState, summarize_file
 from votesync_cli.verify.self_test import DamageTrial, trial_table
-from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
+from votesync_cli.verify.verdict import CheckedFile, Counterexample, Place, Report, Status, Verdict
 from votesync_cli.views.bench.figures import build_bench_result
 from votesync_cli.views.start_summary import describe_plan
 from votesync_cli.views.stats import Distribution
@@ -61,8 +60,8 @@ def _status(node: int, **overrides: Any) -> NodeStatus:
 
 
 def _report(*verdicts: Verdict, notes: tuple[str, ...] = ()) -> Report:
-    report = Report("shared_data/output.txt", 62_000, 1000, 412, 5, 0.125, verdicts, tuple(map(Note, notes)))
-    return apply_facts(report, RunFacts(summarize_file(report), RunState(), is_built_in=True))
+    report = CheckedFile("shared_data/output.txt", 62_000, 1000, 412, 5, 0.125, verdicts, remarks=notes)
+    return Report.of(report, judge_run(RunFacts(summarize_file(report), RunState(), may_be_custom=False)))
 
 
 PASSED_VERDICTS = (

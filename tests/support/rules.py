@@ -1,7 +1,7 @@
 """What `verify` says about its rules, derived from their declarations so that a new rule changes no test."""
 
 from votesync_cli.verify.promises import RULES
-from votesync_cli.verify.summary import MAX_NAMED_RULES
+from votesync_cli.verify.verdict import MAX_NAMED_RULES
 
 LISTED_RULES = [name for name, rule in RULES.items() if rule.is_always_listed]
 BUILT_IN_RULES = [name for name in LISTED_RULES if RULES[name].needs_of_custom_nodes]

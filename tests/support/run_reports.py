@@ -2,10 +2,11 @@
 
 from dataclasses import replace
 
-from votesync_cli.notes import Note
-from votesync_cli.verify.outcome import decide_outcome
+from votesync_cli.verify.finding import Code, on_run
+from votesync_cli.verify.judge import judge_run
+from votesync_cli.verify.mistakes import suspect_loss
 from votesync_cli.verify.run_facts import RunFacts, RunState, summarize_file
-from votesync_cli.verify.verdict import Counterexample, Coverage, Place, Report, Status, Verdict
+from votesync_cli.verify.verdict import CheckedFile, Counterexample, Coverage, Place, Status, Verdict
 
 PASSED = Verdict("order", Status.PASS, "")
 NOTHING_COMPARED = replace(PASSED, has_compared_nothing=True)
@@ -20,16 +21,25 @@ NO_LOSS = Verdict("no-loss", Status.PASS, "")
 RUNNING = RunState(running_clients=["client1"])
 STALLED = RunState(running_clients=["client1"], stalled_seconds=20)
 FINISHED = RunState(finished_clients=["client1", "client2"])
-CRASHED = RunState(crashed=["node1"])
+CRASHED = RunState(has_crash=True)
 EMPTY = {"size": 0, "blocks": 0}
-GAP = (Note("The numbers have a gap.", problem="messages may be missing"),)
+GAP = (suspect_loss("The numbers have a gap."),)
 
 
 def make_report(*verdicts, **fields):
     """Return the report on four messages of two clients in two rounds. By default, these are sorted."""
-    return replace(Report("file", 99, 4, 2, 2, 0.0, verdicts or (PASSED, NO_HISTORY)), **fields)
+    return replace(CheckedFile("file", 99, 4, 2, 2, 0.0, verdicts or (PASSED, NO_HISTORY)), **fields)
+
+
+def make_facts(report, state, chaos=None, **facts):
+    """Return the facts of a check of the user's nodes. With `chaos`, that check is the end of this test."""
+    report = replace(report, client_names=tuple("abc")[: len(report.message_counts)])
+    if state.has_crash:
+        facts.setdefault("service_findings", [on_run(Code.CRASH, "node1 crashed")])
+    if chaos:
+        facts = {"tests": [chaos], "last_test": chaos, "chaos": chaos, "is_test": True, "turns": chaos.turns} | facts
+    return RunFacts(summarize_file(report), state._replace(unanswered=report.unanswered), **facts)
 
 
 def conclude(report, state, **facts):
-    report = replace(report, client_names=tuple("abc")[: len(report.message_counts)])
-    return decide_outcome(RunFacts(summarize_file(report), state._replace(unanswered=report.unanswered), **facts))
+    return judge_run(make_facts(report, state, **facts))

@@ -8,8 +8,11 @@ from typing import Any
 
 from node_runtime.protocol.blocks import SEPARATOR, native_body, render_block
 from votesync_cli.verify.check import Evidence, check
+from votesync_cli.verify.finding import Step
 from votesync_cli.verify.history import read_histories
-from votesync_cli.verify.verdict import Report, Status, Verdict
+from votesync_cli.verify.judge import judge_run
+from votesync_cli.verify.run_facts import RunFacts, RunState, summarize_file
+from votesync_cli.verify.verdict import CheckedFile, Report, Status, Verdict
 
 Row = tuple[int, str, int, str]  # node, session, time, text
 HISTORY_RULES = ("no-loss", "no-duplicate", "no-invention", "real-time")
@@ -98,7 +101,14 @@ def verdicts(directory: Path, data: bytes, histories: list[Path] | None = None, 
 
 def report(directory: Path, data: bytes, histories: list[Path] | None = None, **evidence) -> Report:
     """Check a file with this content, and return the report."""
-    return check(write_output(directory, data), Evidence(read_histories(histories) if histories else None, **evidence))
+    checked = check(write_output(directory, data), Evidence(read_histories(histories) if histories else None, **evidence))
+    return add_result(checked)
+
+
+def add_result(checked: CheckedFile) -> Report:
+    """Return the report on a file of votesync's own nodes, of whose run nothing else is known."""
+    facts = RunFacts(summarize_file(checked), RunState(), may_be_custom=False, is_only_text=True)
+    return Report.of(checked, judge_run(facts, {Step.REPAIR: checked.advice}))
 
 
 def failed_rules(rules: dict[str, Verdict]) -> set[str]:

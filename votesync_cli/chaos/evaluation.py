@@ -27,7 +27,7 @@ from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Leader, Lo
 from votesync_cli.evidence.votelog.recording import clock_offset
 from votesync_cli.evidence.votelog.wording import describe_event
 from votesync_cli.jsonlines import read_limited_lines
-from votesync_cli.verify.verdict import Report, Status
+from votesync_cli.verify.verdict import CheckedFile, Status
 
 STOP_GRACE_S = 10.0  # for a client to exit before it is killed
 _COMMON_FIELDS = frozenset({"ts", "mono", "node", "event"})
@@ -232,12 +232,12 @@ def timeline_rows(
             yield TimelineRow(float(ts), f"node {vote.get('node')}", f"!! {vote['event']} {json.dumps(details)[:160]}")
 
 
-def counterexample_votes(report: Report) -> list[Mapping[str, Any]]:
+def counterexample_votes(report: CheckedFile) -> list[Mapping[str, Any]]:
     """Return the vote-log events of the counterexamples."""
     counterexamples = [verdict.counterexample for verdict in report.failed if verdict.counterexample is not None]
     return [vote for counterexample in counterexamples for vote in counterexample.votes]
 
 
-def rules_without_evidence(report: Report) -> list[str]:
+def rules_without_evidence(report: CheckedFile) -> list[str]:
     """Return the rules without any evidence. Partial evidence is normal: a killed node loses its last log lines."""
     return [verdict.rule for verdict in report.verdicts if verdict.status is Status.NOT_CHECKED and not verdict.detail]

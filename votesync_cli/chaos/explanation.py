@@ -12,12 +12,12 @@ from votesync_cli.chaos.run import ChaosRun
 from votesync_cli.evidence.reading.missing_file import describe_other_files
 from votesync_cli.result import PagePart, Quote
 from votesync_cli.sections.reader import find_overlaps
-from votesync_cli.verify.answers import Code
 from votesync_cli.verify.check import Evidence
-from votesync_cli.verify.conclusion import Conclusion, Result
-from votesync_cli.verify.findings import printable_text
+from votesync_cli.verify.finding import Code, Step
 from votesync_cli.verify.next_step import format_next_step
-from votesync_cli.verify.run_facts import ChaosFacts, FileFacts
+from votesync_cli.verify.quoting import printable_text
+from votesync_cli.verify.run_facts import FileFacts
+from votesync_cli.verify.stored_facts import ChaosFacts
 from votesync_cli.verify.verdict import Report, show_finding_lines
 from votesync_cli.verify.wording import capitalize
 
@@ -32,11 +32,11 @@ def show_violation(run: ChaosRun, report: Report, evidence: Evidence, file: File
     reason = report.conclusion.reason
     if report.causes and reason not in (Code.CRASH, *_HANGS) and (file.broken_rules or reason is Code.OTHER_FORMAT):
         yield from _show_broken_rule(run, report, evidence, file, facts)
-    else:
-        yield from _show_sign(run, report, facts)
-    if report.is_empty and (other_files := describe_other_files(run.project)):
+    elif facts.delays_writes and not facts.is_cut_short and (report.findings or reason in _HANGS):
+        yield from _name_delay(run, is_last=not report.findings)
+    if report.is_empty and reason is not Code.EMPTY_FILE and (other_files := describe_other_files(run.project)):
         yield other_files
-    yield from show_finding_lines(report.conclusion)
+    yield from show_finding_lines(report.conclusion.findings)
 
 
 def _show_broken_rule(
@@ -50,22 +50,13 @@ def _show_broken_rule(
     line = max((place.line for place in places if not place.source), default=0)
     yield f"{capitalize(cause.what)}."
     yield _quote_round(run.growth.file, line) if cause.cause == "order" else Quote(cause.quote[:_QUOTED_LINES])
-    if facts.two_writers or report.conclusion.reason is Code.OTHER_FORMAT:  # the answers name two writers
+    if facts.is_cut_short or report.conclusion.reason is Code.OTHER_FORMAT:  # the answers name two writers
         return
     moment = run.growth.find_write_time(line) if line else None
     if cause.cause == "one-writer" and evidence.sections and (overlaps := find_overlaps(evidence.sections.sections)):
         moment = overlaps[-verdict.violations :][0].intruder.start / 1e6
     if moment is not None:
         yield _name_fault_before(run, moment, [place.text for place in places if place.line == line])
-
-
-def _show_sign(run: ChaosRun, report: Report, facts: ChaosFacts) -> Iterator[str]:
-    """Yield the first sign of a mistake that no rule proves, and the delay that may have led to it or to a hang."""
-    notes = [note for note in report.findings if note.problem and not note.stalled_seconds]
-    if notes and report.conclusion.result is not Result.PASS:
-        yield notes[0].sentence
-    if facts.delays_writes and not facts.two_writers and (notes or report.conclusion.reason in _HANGS):
-        yield from _name_delay(run, is_last=not notes)
 
 
 def _name_fault_before(run: ChaosRun, moment: float, blocks: Sequence[str]) -> str:
@@ -103,25 +94,30 @@ def _quote_round(file: Path, line: int) -> Quote:
     return Quote(tuple(rows))
 
 
-def advise_next_step(run: ChaosRun, facts: ChaosFacts, conclusion: Conclusion, options: str, *, is_fresh: bool) -> str:
-    """Return what follows the result. Unless that is a pass, it ends with the command that tests more, or again."""
-    if conclusion.result is Result.PASS:
-        return f"That is no proof. Each run without --seed tries other {run.noun}s."
-    if conclusion.reason is Code.NO_EVIDENCE and not facts.delays_writes:  # the same faults would show no more
-        return _advise_test("Test with slow nodes instead:", "--kinds slow", keeps_file=bool(run.project.declared_file))
-    sentences = []
-    if any(finding.code in _HANGS for finding in conclusion.findings):
-        command = format_command("tail --no-follow" if facts.stops_clients or facts.has_started_nodes else "verify")
-        sentences.append(f"{command} shows where the nodes have stopped.")
+def list_test_steps(run: ChaosRun, facts: ChaosFacts, options: str, *, is_fresh: bool, is_down: bool) -> dict[Step, str]:
+    """Return the steps that follow a test with these options. The project `is_down` afterwards if the test has started it."""
+    again = (Step.FIX, Step.START, Step.WAIT, Step.TEST, Step.SLOW_TEST)
+    text = f"To repeat the same {run.noun}s:"
+    if run.project.node_kind.is_built_in:
+        report = f"To see what each fault did: {format_command_line('report')}"
+        steps = dict.fromkeys(again, format_next_step(text, format_command_line(f"chaos {options}")))
+        return steps | dict.fromkeys((Step.FIX, Step.FIND_HANG, Step.REPAIR, Step.TEST_MORE), report)
     if any(run.plan[each.number - 1].kind in ("kill", "stop") for each in run.injected):
-        sentences.append("The assignment may not require surviving a node's death. To test only slow nodes, use --kinds slow.")
-    elif conclusion.reason is Code.BROKEN_RULE and run.only_pauses and not facts.two_writers:
-        sentences.append("Any node may be slow at any time, and a correct program then only takes longer.")
-    if facts.has_awaited_download:
-        sentences.append("With --fresh, the nodes start only after any download.")
-    text = " ".join([*sentences, f"To repeat the same {run.noun}s:"])
+        text = f"The assignment may not require surviving a node's death. To test only slow nodes, use --kinds slow. {text}"
     may_need_content = facts.delays_writes and run.project.declared_file and not run.growth.count_messages()
-    return _advise_test(text, options, keeps_file=bool(may_need_content) and not is_fresh, is_down=facts.has_started_nodes)
+    repeat = _advise_test(text, options, keeps_file=bool(may_need_content) and not is_fresh, is_down=is_down)
+    steps = dict.fromkeys((*again, Step.REPAIR), repeat)
+    look = format_command("tail --no-follow" if is_fresh or is_down or run.stops_clients(facts.ending) else "verify")
+    steps[Step.FIND_HANG] = f"{look} shows where the nodes have stopped. {repeat}"
+    if facts.ending == "stalled":
+        steps[Step.TEST] = steps[Step.FIND_HANG]
+    if run.only_pauses and not facts.is_cut_short:
+        steps[Step.REPAIR] = f"Any node may be slow at any time, and a correct program then only takes longer. {repeat}"
+    steps[Step.TEST_MORE] = f"That is no proof. Each run without --seed tries other {run.noun}s."
+    if not facts.delays_writes:  # the same faults would show no more
+        slow = f"--kinds slow --messages {run.expected}" if run.expected else "--kinds slow"
+        steps[Step.SLOW_TEST] = _advise_test("Test with slow nodes instead:", slow, keeps_file=bool(run.project.declared_file))
+    return steps
 
 
 def _advise_test(text: str, options: str, *, keeps_file: bool, is_down: bool = False) -> str:

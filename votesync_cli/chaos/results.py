@@ -7,10 +7,9 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from votesync_cli.chaos.shortage import MIN_MESSAGES
 from votesync_cli.result import PagePart, Table, plural
-from votesync_cli.verify.conclusion import Conclusion
-
-MIN_MESSAGES = 10  # of each client, for a verdict
+from votesync_cli.verify.decision import Conclusion
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,11 +79,6 @@ class ChaosResult:
     written: int | None = None  # the new messages in the file, if no history says how many were acknowledged
     own_lines: int = 0  # of a file in the user's own format, whose messages cannot be counted
     fields: Mapping[str, object] = field(default_factory=dict)  # further ones of the last row of `--json`
-
-    @property
-    def verdict(self) -> str:
-        """PASS, FAIL or INCONCLUSIVE."""
-        return self.conclusion.result.value
 
     @property
     def exit_code(self) -> int:

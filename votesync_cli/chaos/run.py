@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import json
+import math
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from functools import partial
 from pathlib import Path
 from typing import Any, ClassVar, NamedTuple
@@ -19,7 +20,8 @@ from votesync_cli.chaos.evaluation import STOP_GRACE_S, has_histories
 from votesync_cli.chaos.inject import add_identity, nodes_with_role, send_to_all_nodes
 from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import TARGET_ROLES, PlannedFault, fault_requests, schedule_table, select_targets, starts_and_ends
-from votesync_cli.chaos.results import MIN_MESSAGES, FaultRecord
+from votesync_cli.chaos.results import FaultRecord
+from votesync_cli.chaos.shortage import MIN_MESSAGES, Gap, find_missing_load
 from votesync_cli.cluster.deploy.failures import describe_signal
 from votesync_cli.cluster.engines.any_engine import fetch_files
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState
@@ -38,7 +40,9 @@ from votesync_cli.progress import print_progress, print_warning, show_status_lin
 from votesync_cli.result import PagePart
 from votesync_cli.system import treat_termination_as_interrupt
 from votesync_cli.verify.check import Evidence
-from votesync_cli.verify.run_facts import ChaosFacts, Ending, FileFacts
+from votesync_cli.verify.finding import Code, Findings, on_run
+from votesync_cli.verify.run_facts import FileFacts
+from votesync_cli.verify.stored_facts import ChaosFacts, Ending
 
 _CHECK_INTERVAL_S = 3.0  # between two checks for services that have ended
 _POLL_S = 0.1  # between two looks at the effects of the faults
@@ -82,7 +86,7 @@ class ActiveFault(NamedTuple):
 class ChaosRun:
     """A run that follows its `plan` for so many `seconds`. `outcomes` grows as faults end.
 
-    Its steps are `describe_plan`, `record_schedule` around `execute`, `wait_for_round`, `find_failures` and `gather_facts`.
+    Its steps are `describe_plan`, `record_schedule` around `execute`, `wait_for_round`, `gather_facts` and `list_findings`.
     `unexpected_exits` has the nodes that exited although this run had not stopped them. `start_errors` has the services that it
     stopped and the engine could not start again, which is not the cluster's fault.
     """
@@ -95,8 +99,8 @@ class ChaosRun:
     record: Path  # the directory for its schedule, its faults and its verdict
     seconds: float = 0.0
     is_brief: bool = False  # a terminal shows only the latest fault
+    expected: int = 0  # the number of `--messages`
     news: ChaosNews | None = None  # for a terminal
-    has_saved_schedule: bool = False  # otherwise the cluster's run still counts as calm
     started_at: float = 0.0  # the Unix time from which the schedule counts
     is_healed: bool = False  # `undo` has ended every fault
     have_clients_ended: bool = False
@@ -106,7 +110,7 @@ class ChaosRun:
     outcomes: list[FaultRecord] = field(default_factory=list)
     unexpected_exits: dict[str, str] = field(default_factory=dict)
     start_errors: dict[str, str] = field(default_factory=dict)
-    writers_lines: Sequence[tuple[str, str]] = ()  # the last steps of the two nodes of a finding: time and node, and what
+    _earlier_entries: int = 0
     _running_clients: set[str] = field(default_factory=set)
     _pids: dict[str, int | None] = field(default_factory=dict)  # by service
     _lagging_clients: Sequence[str] = ()
@@ -116,6 +120,7 @@ class ChaosRun:
 
     def __post_init__(self) -> None:
         self.growth = FileGrowth(self.project.output, self.read_time())
+        self._earlier_entries = self.growth.entries
 
     @property
     def nodes(self) -> Sequence[Service]:
@@ -196,6 +201,17 @@ class ChaosRun:
         hint = f"Run {format_command('verify')} to check what it wrote."
         raise Interrupted(f"Interrupted: {state}, and the cluster keeps running.", hint)
 
+    def wait_for_rest(self) -> None:
+        """After the faults, wait for the `expected` messages for as long as the file grows."""
+        for _ in poll_for(math.inf, 5 * _POLL_S):
+            fetch_files(self.engine, self.project)
+            self.print_news()
+            self._check_services()
+            quiet_since = max([self.growth.times[-1], *(fault.ended for fault in self.outcomes)])
+            has_ended = self.have_clients_ended or self.unexpected_exits or self.read_time() > quiet_since + IDLE_SECONDS
+            if has_ended or self.growth.entries - self._earlier_entries > self.expected:
+                return
+
     def wait_for_round(self, limit: float) -> Ending:
         """After the faults, wait up to `limit` seconds until each client is served and a round ends, or the run is over."""
         healed_at = self.read_time()
@@ -223,29 +239,43 @@ class ChaosRun:
         is_growing = self.growth.times[-1] > max(healed_at + STALL_SECONDS, self.read_time() - STALL_SECONDS)
         return "writing without rounds" if is_growing else "stalled"
 
-    def prove_two_writers(self, file: FileFacts, evidence: Evidence) -> str:
-        """Return a clause on two writers that only this kind of run can prove with the checked evidence; otherwise ""."""
-        return ""
-
-    def gather_facts(self, file: FileFacts, ending: Ending, under_load: int) -> ChaosFacts:
+    def gather_facts(self, ending: Ending, under_load: int) -> ChaosFacts:
         """Return what this run has done. Histories show that so many faults were `under_load`; otherwise the file does."""
-        facts = ChaosFacts(ending, self.noun, has_clients=bool(self.project.clients), stops_clients=self.stops_clients(ending))
+        facts = ChaosFacts(ending, self.noun, under_load, began_at=self.growth.times[0], controls_clients=self.controls_clients)
         if has_histories(self.project):
-            return facts._replace(tested=under_load, has_histories=True)
+            return facts
         tested = self._count_tested_faults()
-        earlier = self.growth.count_by_client(0, self.growth.sizes[0])
-        return facts._replace(
+        return replace(
+            facts,
             tested=tested,
             untested=len(self.injected) - tested,
-            minimum=MIN_MESSAGES,
-            last_write=max(0, self.growth.times[-1] - self.started_at),
+            last_write=max(0.0, self.growth.times[-1] - self.started_at),
             clients=len(self.project.repeatable_clients),
             known_clients=len(list_known_clients(self.project.repeatable_clients)),
-            written=max(0, file.messages - earlier.total()),
-            written_by_client=[max(0, count - earlier[name]) for name, count in file.by_client.items()],
-            lagging_clients=self._lagging_clients,
+            lagging_clients=tuple(self._lagging_clients),
             has_repeated_clients=self.has_repeated_clients,
         )
+
+    def list_findings(self, facts: ChaosFacts, file: FileFacts, evidence: Evidence) -> Findings:
+        """Yield what only this kind of run can tell."""
+        if not self._may_hang(facts, file) and (gap := self._find_missing_load(facts, file, MIN_MESSAGES)):
+            yield on_run(Code.TOO_LITTLE_LOAD, gap.fact, advice=gap.remedy)
+
+    def count_written(self, file: FileFacts) -> int:
+        """Return how many messages were written since this run began."""
+        return max(0, file.messages - self.growth.count_by_client(0, self.growth.sizes[0]).total())
+
+    def _may_hang(self, facts: ChaosFacts, file: FileFacts) -> bool:
+        """Return whether the file has stopped under the faults, and may not be whole. More load would not help then."""
+        may_be_whole = self.expected or file.has_own_format or (self.project.declared_file and not self.project.clients)
+        return bool(facts.tested and (facts.ending == "stalled" or facts.lagging_clients) and not may_be_whole)
+
+    def _find_missing_load(self, facts: ChaosFacts, file: FileFacts, minimum: int) -> Gap | None:
+        if has_histories(self.project):
+            return None
+        earlier = self.growth.count_by_client(0, self.growth.sizes[0])
+        by_client = [max(0, count - earlier[name]) for name, count in file.by_client.items()]
+        return find_missing_load(facts, file, self.count_written(file), by_client, minimum)
 
     def _summarize_plan(self, seed: int) -> str:
         return f"Testing the nodes with {self.noun}s for up to {self.seconds:g} s (seed {seed})."
@@ -253,7 +283,6 @@ class ChaosRun:
     def _save_schedule(self) -> None:
         write_json_lines(self.record / "schedule.jsonl", list(map(asdict, self.plan)))
         recorder.record_chaos(self.project, self.record)
-        self.has_saved_schedule = True
 
     def _count_tested_faults(self) -> int:
         """Return after how many faults the file has grown."""
@@ -440,10 +469,6 @@ class ChaosRun:
         self.have_nodes_ended = not are_restarted and ended.issuperset(node.name for node in self.project.nodes)
         self.have_clients_ended = not (are_restarted or self._running_clients) if clients else self.have_nodes_ended
 
-    def _expects_exit(self) -> bool:
-        """Return whether the test itself gives the services a reason to fail."""
-        return False
-
     def _check_services(self) -> None:
         """Restart clients that have finished or died; record nodes that exited unexpectedly."""
         # Other services were added by an `up` during the run, and another `up` may remove them.
@@ -457,7 +482,7 @@ class ChaosRun:
             if not controls_clients and (observed.role == "client" or observed.exit_code == 0):
                 continue  # a node of the user's may exit after its last round
             if observed.role == "node" and observed.service not in self.unexpected_exits:
-                message = f"{observed.service} exited{'' if self._expects_exit() else ' unexpectedly'}"
+                message = f"{observed.service} exited"
                 if observed.exit_code and (cause := describe_signal(observed, is_ours=self.project.node_kind.is_built_in)):
                     message += f": it was {cause}"
                 elif observed.exit_code is not None:

@@ -12,7 +12,7 @@ from votesync_cli.chaos.slow_machine import TwoWriters
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.escapes import escape_codes
 from votesync_cli.result import plural
-from votesync_cli.verify.findings import printable_text
+from votesync_cli.verify.quoting import printable_text
 
 _AFTERMATH_S = 1.0  # after a delay, in which the nodes catch up
 _LONG_DELAY_S = 1.0
@@ -20,9 +20,9 @@ _SHORTEST_DELAY_S = 0.01
 _LOG_DELAY_S = 0.005
 _QUOTED_LINES = 3  # that each of the two nodes has printed
 _QUOTED_BYTES = 80
-_DECIDING_STEP = "To decide, let each node read the file within its turn, just before it writes"
 _HELD = "is about to write, and is HELD by the test"
 _VERBS = {"read": "reads", "write": "writes", "append": "appends", "replace": "replaces the file"}
+_VERBS_OF_FILE = _VERBS | {"append": "writes"}  # before a quote of the whole file
 _PHRASES = {"empty": "empties the file", "resize": "changes the size of the file", "open": "has written, and closed the file"}
 
 
@@ -93,14 +93,14 @@ def _correct_print_time(at: float, arrivals: Iterable[float]) -> float:
 
 
 def describe_doubt(loss: Loss, names: Mapping[str, str]) -> str:
-    """Return a clause on an overwrite that may have lost an update, with what it has removed and the step that decides."""
+    """Return a clause on an overwrite that may have lost an update, with what it has removed."""
     update = loss.update
     writer, other = (names.get(node, node) for node in list_involved_nodes(update))
     offset = _find_difference(update)
     before, after = (_quote_file(each, offset) for each in (update.replaced or update.write, update.write))
     text = f"an update may be lost: {writer} overwrote a write of {other} that it had not read"
     change = f'replaced "{before}" with "{after}"' if before != after else f'wrote "{after}" again'
-    return f"{text}, and {change}. The test saw {plural(loss.total, 'such overwrite')}. {_DECIDING_STEP}"
+    return f"{text}, and {change}. The test saw {plural(loss.total, 'such overwrite')}"
 
 
 def _find_difference(update: Update) -> int:
@@ -127,9 +127,9 @@ def _describe_access(access: Done, offset: int | None) -> str:
     """Return what a call has done. With an `offset`, quote the file from there on, in place of the call's own text."""
     if access.operation in _PHRASES and (offset is None or not access.file_size):
         return _PHRASES[access.operation]
-    verb = _VERBS.get(str(access.operation), "writes")
     if offset is not None and access.file_size:
-        return f"{'writes' if verb == 'appends' else verb}: {_quote_file(access, offset)}"
+        return f"{_VERBS_OF_FILE.get(str(access.operation), 'writes')}: {_quote_file(access, offset)}"
+    verb = _VERBS.get(str(access.operation), "writes")
     if access.size == 0:
         return f"{verb} nothing"
     return f"{verb}: {_quote(access.text)}" if access.text else verb

@@ -11,14 +11,14 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from node_runtime.client.history import now_mono
-from votesync_cli.chaos.accesses import Arrived, Done, Observer, Update
+from votesync_cli.chaos.accesses import Arrived, Done, Observer
 from votesync_cli.chaos.lease import Lease
 from votesync_cli.chaos.lease_observer import LeaseObserver
 from votesync_cli.chaos.lost_updates import SQLITE_HEADER
 from votesync_cli.chaos.plan import PlannedFault
 from votesync_cli.chaos.run import ActiveFault, ChaosRun, list_known_clients
-from votesync_cli.chaos.slow_findings import describe_finding, list_involved_nodes, list_last_steps
-from votesync_cli.chaos.slow_gaps import Coverage, describe_lease, excuse_crashes, list_gaps, list_objections
+from votesync_cli.chaos.slow_findings import list_involved_nodes, list_last_steps
+from votesync_cli.chaos.slow_gaps import Coverage, excuse_crashes, find_missing_delays, judge_writers
 from votesync_cli.chaos.slow_machine import BeginDelay, EndDelay, Progress, SlowTest, TwoWriters
 from votesync_cli.chaos.slow_plan import SLOW_KIND, SlowPlan, draw_delays
 from votesync_cli.chaos.slow_stop import TurnHolder
@@ -36,8 +36,10 @@ from votesync_cli.progress import print_note
 from votesync_cli.result import PagePart
 from votesync_cli.system import treat_termination_as_interrupt
 from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.run_facts import ChaosFacts, Ending, FileFacts, summarize_file
-from votesync_cli.verify.verdict import Report
+from votesync_cli.verify.finding import Findings
+from votesync_cli.verify.run_facts import FileFacts, summarize_file
+from votesync_cli.verify.stored_facts import ChaosFacts, Ending
+from votesync_cli.verify.verdict import CheckedFile
 
 _POLL_S = 0.01
 _CHECK_INTERVAL_S = 1.0  # between two checks of the services and the file
@@ -57,9 +59,8 @@ class SlowRun(ChaosRun):
     stop_grace = 1.0  # most clients of students ignore SIGTERM
     may_repeat_clients = False
     seed: int
-    check_run: Callable[[], Report]
+    check_run: Callable[[], CheckedFile]
     starts_nodes: bool = False
-    expected_turns: int = 0
     _test: SlowTest = field(init=False)
     _had_content: bool = field(init=False)
     _observer: Observer = field(init=False)
@@ -69,10 +70,9 @@ class SlowRun(ChaosRun):
     _has_started: threading.Event = field(default_factory=threading.Event)
     _is_cancelled: threading.Event = field(default_factory=threading.Event)
     _delay: PlannedFault | None = None
-    _finding_text: str = ""
     _has_finding: bool = False
     _has_awaited_download: bool = False  # of the helper's image, while the nodes ran
-    _earlier_entries: int = 0
+    _last_steps: tuple[tuple[str, str], ...] = ()  # of the two nodes of a finding: time and node, and what
     _checked_at: float = 0.0
     _listed_at: float = 0.0
     _checked_signs: set[str] = field(default_factory=set)
@@ -81,7 +81,7 @@ class SlowRun(ChaosRun):
     def __post_init__(self) -> None:
         ChaosRun.__post_init__(self)
         plan = SlowPlan(len(self.nodes), draw_delays(self.seed, len(self.nodes)), self.starts_nodes)
-        self._test = SlowTest([node.name for node in self.nodes], plan, self.seconds, self.expected_turns)
+        self._test = SlowTest([node.name for node in self.nodes], plan, self.seconds, self.expected)
         self._had_content = self._has_content()
 
     @property
@@ -148,6 +148,9 @@ class SlowRun(ChaosRun):
             return contextlib.nullcontext()
         return holder.hold_next_turn(can_trace=not self._lease, may_overlap=isinstance(self._test.finding, TwoWriters))
 
+    def wait_for_rest(self) -> None:
+        """Do nothing, since the test has waited while it could still count the turns."""
+
     def wait_for_round(self, limit: float) -> Ending:
         """Wait as after other faults, but only briefly after a finding. A file of another format has no rounds to wait for."""
         if self.starts_nodes and self._has_content() and not self.growth.count_messages():
@@ -158,57 +161,52 @@ class SlowRun(ChaosRun):
         self._lagging_clients = ()
         return "crashed" if ending == "crashed" else "writing"
 
-    def prove_two_writers(self, file: FileFacts, evidence: Evidence) -> str:
-        """Return the two writers as a failure if the printed sections confirm them, and the file shows no mistake."""
-        finding = self._test.finding
-        sections = evidence.sections.sections if evidence.sections else ()
-        if isinstance(finding, TwoWriters) and finding.is_confirmed_by(sections) and not file.broken_rules:
-            return f"both nodes had printed ENTER: {self._finding_text}"
-        return ""
+    def excuse_crashes(self) -> str:
+        """Return a clause on how the test itself may have ended the nodes that have crashed, or ""."""
+        return excuse_crashes(self._measure_coverage(), self.unexpected_exits)
 
-    def gather_facts(self, file: FileFacts, ending: Ending, under_load: int) -> ChaosFacts:
-        """Add the writes that were tested, and what was left out."""
+    def gather_facts(self, ending: Ending, under_load: int) -> ChaosFacts:
+        """Add the writes that were seen."""
         test = self._test
-        has_changed = len(self.growth.sizes) > 1
-        coverage = Coverage(
-            test,
-            self._tracer,
-            self._lease,
-            self._has_awaited_download,
-            has_changed,
-            self._name_nodes(),
-            self.project.dependencies,
-            self._is_database(),
-        )
-        tested = coverage.count_tested_writes()
         writes = Counter[str]()
         for node, count in test.turns.items():
             writes[node.partition("#")[0]] += count
-        is_all_traced = not (self._lease or coverage.has_missed_change)
+        is_all_traced = not (self._lease or self._measure_coverage().has_missed_change)
         turns = test.turn_counter.summarize(has_seen_all=self.starts_nodes and test.has_file_stopped and is_all_traced)
-        if self.starts_nodes and self.growth.sizes[0] and not turns.is_rewritten:  # that size is 0 once the file was emptied
-            turns = turns._replace(earlier_lines=self._earlier_entries)
-        facts = super().gather_facts(file, ending, under_load)
-        return facts._replace(
+        return replace(
+            super().gather_facts(ending, under_load),
             tested=self._count_tested_faults(),
-            minimum=1,
             delays_writes=True,
-            required_delays=coverage.count_required_delays(),
-            tested_writes=tested.total(),
-            tested_writers=len(tested),
+            is_cut_short=bool(test.finding),
+            crash_excuse=self.excuse_crashes(),
+            turns=replace(turns, is_rewritten=True) if self._lease and self.growth.overwrites > 1 else turns,
+            tested_writes=self._measure_coverage().count_tested_writes().total(),
             writes_by_node=dict(writes),
-            turns=turns,
             last_write_by_node=self._written_at if is_all_traced else {},
-            gaps=list(list_gaps(coverage, self.project, self.outcomes, ending)),
-            crash_excuse=excuse_crashes(coverage, self.unexpected_exits),
-            objections=list(list_objections(coverage, ending, self.writers_lines)),
-            has_awaited_download=self._has_awaited_download and not (tested or test.finding or self._observer.problem),
-            two_writers=self._finding_text,
-            is_traced=not self._lease,
-            lease_note=describe_lease(coverage, self.project),
-            is_lost_update=isinstance(test.finding, Update),
-            has_started_nodes=self.starts_nodes,
-            last_steps=self.writers_lines,
+        )
+
+    def list_findings(self, facts: ChaosFacts, file: FileFacts, evidence: Evidence) -> Findings:
+        """Yield the answer on the writers."""
+        coverage = self._measure_coverage()
+        is_emptied = facts.tested_writes and not (file.size or self.project.clients)
+        shortage = find_missing_delays(coverage, facts) or (None if is_emptied else self._find_missing_load(facts, file, 1))
+        sections = evidence.sections.sections if evidence.sections else ()
+        yield judge_writers(
+            coverage, facts.ending, None if self._may_hang(facts, file) else shortage, sections, file.broken_rules
+        )
+
+    def _measure_coverage(self) -> Coverage:
+        return Coverage(
+            self._test,
+            self.project,
+            self._name_nodes(),
+            self._tracer,
+            self._lease,
+            self.outcomes,
+            self._last_steps,
+            self._has_awaited_download,
+            has_file_changed=len(self.growth.sizes) > 1,
+            is_database=self._is_database(),
         )
 
     # --- the loop ---
@@ -254,12 +252,10 @@ class SlowRun(ChaosRun):
         finally:
             self._observer.close()
             self._end_delay()
-        if finding := self._test.finding:
-            self._has_finding = True
-            self._finding_text = describe_finding(finding, self._name_nodes(), self.injected)
-        if shown := finding or (self._test.doubt and self._test.doubt.update):
+        self._has_finding |= bool(self._test.finding)
+        if shown := self._test.finding or (self._test.doubt and self._test.doubt.update):
             printed = {node: self._read_printed_lines(node) for node in list_involved_nodes(shown)}
-            self.writers_lines = list_last_steps(shown, self._test.history, printed, self._name_nodes())
+            self._last_steps = tuple(list_last_steps(shown, self._test.history, printed, self._name_nodes()))
         self.print_news()
         self._check_services()
 
@@ -396,9 +392,6 @@ class SlowRun(ChaosRun):
         """Return whether the file has any content, or the nodes have written some and emptied it again."""
         return bool(self.growth.sizes[-1] or self._test.history.writers)
 
-    def _expects_exit(self) -> bool:
-        return bool(self._tracer and self._tracer.tracing_services)
-
     def _is_database(self) -> bool:
         with suppress_and_log(OSError), self.growth.file.open("rb") as file:  # it may be missing
             return file.read(len(SQLITE_HEADER)) == SQLITE_HEADER
@@ -419,7 +412,7 @@ def list_replicas(nodes: Iterable[Service]) -> list[Service]:
     ]
 
 
-def list_signs(report: Report) -> set[str]:
+def list_signs(report: CheckedFile) -> set[str]:
     """Return what is or may be wrong with a file that is still being written, whatever its format is."""
     file = summarize_file(report)
-    return {*file.problems, *file.writer_problems, *file.broken_rules}
+    return {*(sign.code for sign in file.signs), *file.broken_rules}

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 
 from votesync_cli.chaos.accesses import TURN_GAP_S, Arrived, Done, Program
-from votesync_cli.verify.answers import TurnCount
+from votesync_cli.verify.stored_facts import TurnCount
 
 _LONGEST_BURST_S = 1.0  # of writes without a gap that are taken for one turn
 
@@ -65,7 +65,7 @@ class TurnCounter:
             self._first_contents.append(result)
 
     def summarize(self, *, has_seen_all: bool) -> TurnCount:
-        """Return the count. A write that sets the file up looks like a first turn that finds no file.
+        """Return the count. A write that gives a rewritten file its first content is a turn like any other.
 
         But nodes that read the file before they write do not replace each other's first content in their turns.
         """
@@ -73,7 +73,7 @@ class TurnCounter:
         if first_contents > 1 and self._has_written_after_read:
             first_contents = 0
         is_complete = has_seen_all and not self._has_guessed and first_contents <= 1
-        return TurnCount(self.counts.total(), first_contents, self._has_rewritten, is_complete)
+        return TurnCount(self.counts.total() + first_contents, self._has_rewritten, is_complete)
 
     def _continues_turn(self, write: Arrived) -> bool:
         last = self._last

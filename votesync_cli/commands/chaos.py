@@ -11,6 +11,7 @@ from typing import Annotated
 import typer
 
 from node_runtime.protocol.messages import MAX_NODES
+from votesync_cli.advice import format_command_line
 from votesync_cli.chaos.plan import CHAOS_KINDS, DEFAULT_KINDS, draw_chaos_plan, schedule_table
 from votesync_cli.chaos.results import ChaosResult
 from votesync_cli.chaos.slow_plan import SLOW_KIND, draw_delays
@@ -18,15 +19,15 @@ from votesync_cli.cluster.engines.context import compose_file_path, read_project
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import MessagesOption, parse_duration_option
 from votesync_cli.commands.typer_adapter import print_error
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.chaos import run_chaos
 from votesync_cli.operations.chaos_setup import DEFAULT_SECONDS, ChaosSettings, StartFailed
-from votesync_cli.operations.run_outcome import MissingFile
+from votesync_cli.operations.verification import verify_run
 from votesync_cli.result import CommandResult, PagePart, Table, plural
-from votesync_cli.verify.answers import Code, Finding, Question
-from votesync_cli.verify.conclusion import decide
+from votesync_cli.verify.decision import decide
+from votesync_cli.verify.finding import Code, Question, on_run
+from votesync_cli.verify.next_step import format_next_step
 from votesync_cli.verify.verdict import Report
 
 SeedOption = Annotated[int | None, typer.Option("--seed", metavar="N", help="Repeat the faults of an earlier run.")]
@@ -90,13 +91,13 @@ def chaos(
     settings = ChaosSettings(seed, for_, drain, fault_kinds, bool(kinds), nodes, is_terminal, _render_text, fresh, messages)
     try:
         return run_chaos(global_options, settings)
-    except MissingFile as error:
-        log_suppressed_error()
-        return error.report
     except StartFailed as error:
         print_error(error)
-        finding = Finding.of(Question.RUNS, Code.FAILED_START, "the project could not be built or started")
-        conclusion = decide([finding], [Question.RUNS])
+        if error.test is None:
+            return verify_run(global_options, read_project(global_options))
+        finding = error.test.blame(on_run(Code.CRASH, "a node crashed while the project was started"))
+        again = format_command_line(f"chaos {settings.format_options()}{' --fresh' if fresh else ''}")
+        conclusion = decide([finding], [Question.RUNS], {finding.code.step: format_next_step("Then test again:", again)})
         return CommandResult(conclusion.page, [conclusion.to_json()], conclusion.result.exit_code)
 
 

@@ -45,7 +45,7 @@ from votesync_cli.operations.saving import save_draft
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.progress import print_progress, print_warning
 from votesync_cli.result import CommandResult, PagePart, Table, plural
-from votesync_cli.verify.findings import printable_text
+from votesync_cli.verify.quoting import printable_text
 
 _REASONS = {
     Basis.CHECKSUM: "A checksum confirms the other version.",

@@ -13,7 +13,6 @@ from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.compose.file import template_file
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption, output_option
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.reading.checking import read_run_histories
 from votesync_cli.evidence.reading.custom import read_custom_run
@@ -27,14 +26,14 @@ from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.votelog.recording import Recording, list_commanded_downtimes
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.run_outcome import MissingFile, Request
+from votesync_cli.operations.next_steps import Request
+from votesync_cli.operations.run_outcome import conclude_run
 from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
-from votesync_cli.operations.verification import CheckOptions, check_run, conclude_run
+from votesync_cli.operations.verification import CheckOptions, check_run
 from votesync_cli.result import CommandResult
 from votesync_cli.verify.history import Histories
 from votesync_cli.verify.unanswered import find_unanswered
-from votesync_cli.verify.verdict import Report, drop_false_leads
-from votesync_cli.verify.wording import NO_VOTE_EVENTS
+from votesync_cli.verify.verdict import Report
 from votesync_cli.views.report.clients import ClientSummary, find_client_clock_zero, read_overtaking, summarize_clients
 from votesync_cli.views.report.markdown import render_markdown
 from votesync_cli.views.report.model import ReportEvidence, RunReport, build_report
@@ -138,18 +137,11 @@ def _check_for_report(
 ) -> tuple[RunEvidence, Report | None, Histories | None]:
     """Return what the report needs of the check. The checker's copy of the votes is large, and is not among that."""
     found = replace(found, file=project_files.relative_to_cwd(found.file))  # the report is read on other machines
-    # The result is saved, so that `runs` does not contradict the report.
-    options = CheckOptions(saves="if it differs", request=Request(is_about_run=True, run=run), keeps_logs=True)
-    try:
-        checked = check_run(found, options)
-    except (Inconclusive, FileNotFoundError) as error:  # there is no file, and no proof that there was one
-        log_suppressed_error()
-        result = error.report if isinstance(error, MissingFile) and error.report.decision else None
-        return found, result, read_run_histories(found)
-    verdict = conclude_run(checked._replace(report=replace(checked.report, may_be_stale=may_be_stale)), options)
-    sources = {*checked.run_evidence.problems, *checked.run_evidence.notes, NO_VOTE_EVENTS}  # the report says that in its words
-    notes = [note for note in drop_false_leads(verdict) if note.sentence not in sources]
-    return checked.run_evidence, replace(verdict, findings=tuple(notes)), checked.evidence.histories
+    options = CheckOptions(request=Request(run=run), keeps_logs=True)
+    if not (found.project or found.directory or found.file.exists()):  # only vote logs or histories were named
+        return found, None, read_run_histories(found)
+    checked = check_run(found, options)
+    return checked.run_evidence, conclude_run(checked, options.request, may_be_stale=may_be_stale), checked.evidence.histories
 
 
 def _report_notes(reader: RunReader, recording: Recording, client_stats: ClientSummary | None) -> Iterator[str]:
@@ -163,8 +155,6 @@ def _report_notes(reader: RunReader, recording: Recording, client_stats: ClientS
             f"The nodes began in run {run.continues}, whose evidence is not here. So the logs of the nodes that were removed "
             "before this run are missing, and so are the kills and pauses of that time."
         )
-    if run_evidence.directory is not None:
-        yield from run_evidence.notes
     yield from recording.clock_notes
     if client_stats is not None and client_stats.wall_clock_messages:
         yield (

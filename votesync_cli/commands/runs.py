@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from datetime import UTC, datetime
+from functools import partial
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
 from votesync_cli.advice import format_command, format_command_line, quote_word
+from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.context import compose_sources, open_engine, read_project_or_empty, warn_of_project_above
 from votesync_cli.cluster.project.ownership import require_own_state
 from votesync_cli.cluster.project.spec import WATCH_RATE
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import output_option
 from votesync_cli.commands.typer_adapter import CommandApp
-from votesync_cli.errors import CommandFailed, UsageError
+from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
 from votesync_cli.evidence.reading.locate import find_runs_directory, resolve_run_directory
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.runs.extent import files_in
@@ -51,9 +55,10 @@ def list_runs(global_options: GlobalOptions) -> CommandResult:
     """List the recorded runs."""
     runs_dir = find_runs_directory(compose_sources(global_options))
     newest = store.latest_run(runs_dir)
+    look = partial(_look_at_cluster, global_options)
     if notice := size_notice(runs_dir):
         print_note(notice)
-    return run_listing(str(runs_dir), [RunSummary.from_run(run, newest) for run in store.all_runs(runs_dir)])
+    return run_listing(str(runs_dir), [RunSummary.from_run(run, newest, look) for run in store.all_runs(runs_dir)])
 
 
 @runs.register()
@@ -72,7 +77,8 @@ def show(global_options: GlobalOptions, run: RunArgument = store.LATEST) -> Comm
     cluster = settings.get("cluster")
     if isinstance(cluster, dict) and cluster:
         cluster.setdefault("rate", WATCH_RATE)  # compose files leave out the default rate
-    listed = RunSummary.from_run(record, store.latest_run(runs_dir) if record.path.parent == runs_dir else None)
+    newest = store.latest_run(runs_dir) if record.path.parent == runs_dir else None
+    listed = RunSummary.from_run(record, newest, partial(_look_at_cluster, global_options))
     # How the suggested commands name this run: as the user did, unless that was only a prefix of its name.
     is_exact = Path(run).exists() or (listed.latest and run == store.LATEST)
     run_argument = quote_word(run) if is_exact else record.name
@@ -167,6 +173,16 @@ def prune(
         require_own_state(read_project_or_empty(global_options))
         remove_runs(candidates, runs_dir)
     return prune_result(candidates, total, done=yes)
+
+
+def _look_at_cluster(global_options: GlobalOptions, run: store.Run) -> tuple[Path, Sequence[ServiceState]] | None:
+    """Return the file and the services of an open run; None if it is another project's, or the engine does not answer."""
+    with suppress_and_log(VotesyncError):
+        project = read_project_or_empty(global_options)
+        if project.nodes and store.current_run(project) == run:
+            with open_engine(global_options, project) as engine:
+                return project.output, engine.observe(project)
+    return None
 
 
 def _find_run(runs_dir: Path, name: str) -> store.Run:

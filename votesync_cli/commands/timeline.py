@@ -25,7 +25,7 @@ from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.evidence.votelog.rounds import MAX_LOST_ROUNDS
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.progress import print_progress
-from votesync_cli.verify.conclusion import read_conclusion
+from votesync_cli.verify.decision import read_conclusion
 from votesync_cli.views.explain.lookup import describe_coverage
 from votesync_cli.views.timeline.building import (
     build_timeline,
@@ -79,7 +79,7 @@ def timeline(
     subject = find_evidence_source(global_options, run, needs_votes=votes is None)
     with open_run_evidence(global_options, subject, overrides) as run_evidence:
         reader = RunReader(run_evidence)
-        verdict_rows = _read_verdict_file(verdict) if verdict is not None else reader.read_saved_verdict()
+        verdict_rows = _read_verdict_file(verdict) if verdict is not None else reader.evidence.read_result()
         needs_messages = clients or has_violations(verdict_rows)
         shows_only_last = html is None and not needs_messages  # a page and a message also tell of earlier times
         index = reader.index_votes(reader.read_last_rounds(last) if last and shows_only_last else None)

@@ -15,18 +15,18 @@ import typer
 from votesync_cli.advice import advise_for, format_command, quote_word
 from votesync_cli.cluster.project.compose.sources import OVERRIDES
 from votesync_cli.commands.options import HistoryOption, MessagesOption, RunOption, VotesOption
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, EvidenceSource, StandaloneFile
 from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source, find_other_project
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.operations.run_outcome import MissingFile, Request, add_next_step
+from votesync_cli.operations.next_steps import Request
+from votesync_cli.operations.run_outcome import conclude_run
 from votesync_cli.operations.verification import CheckOptions, check_run, open_checked_text, verify_run
 from votesync_cli.result import CommandResult
 from votesync_cli.verify import self_test as selftest
-from votesync_cli.verify.answers import Code, Finding, Question
-from votesync_cli.verify.conclusion import decide
+from votesync_cli.verify.decision import decide
+from votesync_cli.verify.finding import Code, Question, on_run
 from votesync_cli.verify.verdict import Report
 
 PROGRESS_MIN_SIZE = 32 * 1024 * 1024  # bytes; checking a smaller file shows no progress
@@ -70,7 +70,7 @@ def verify(
     if strict and self_test:
         raise UsageError("--strict and --self-test cannot be combined.", "Omit one of them.")
     overrides = EvidenceOverrides(history, votes, journals).validated(EnvironmentFault)
-    request = Request(messages, strict, is_about_run=run is not None, run=str(run or ""))
+    request = Request(messages, strict, str(run or ""), is_read_only=self_test)
     options = CheckOptions(target, request=request, show_progress=partial(_show_progress, global_options))
     other_project = find_other_project(global_options, target) if target is not None else None
     if other_project is not None:
@@ -78,27 +78,23 @@ def verify(
         # --file selects that file alone, so a command with it would start the project without its override file.
         can_advise = not any((other_project.parent / name).exists() for name in OVERRIDES)
         # A project that was not asked for, such as a backup, stays as it is.
-        options = options._replace(saves="never", request=request._replace(can_advise=can_advise))
+        options = options._replace(request=request._replace(can_advise=can_advise, is_read_only=True))
     with advise_for(global_options.project_flags):
         subject = find_evidence_source(global_options, run, target, needs_votes=False)
         if self_test:
-            return _run_self_test(global_options, subject, overrides, options._replace(saves="never"))
-        try:
-            report = verify_run(global_options, subject, overrides, options)
-        except MissingFile as error:
-            log_suppressed_error()
-            report = error.report
-    return _add_compose_error(report, subject)
+            return _run_self_test(global_options, subject, overrides, options)
+        if isinstance(subject, StandaloneFile) and subject.compose_error:
+            return _report_compose_error(subject)
+        return verify_run(global_options, subject, overrides, options)
 
 
-def _add_compose_error(report: Report, subject: EvidenceSource) -> Report:
-    if not (isinstance(subject, StandaloneFile) and subject.compose_error):
-        return report
-    command = format_command(f"verify {quote_word(str(subject.path))}")
-    # That votesync cannot read the project proves nothing about its nodes.
-    finding = Finding.of(Question.RUNS, Code.NO_EVIDENCE, subject.compose_error.removesuffix("."))
-    report = replace(report, decision=decide([finding], [Question.RUNS]), failed_start=subject.compose_error)
-    return add_next_step(report, f"To check the file as it is, run {command}.")
+def _report_compose_error(subject: StandaloneFile) -> Report:
+    """Return the result for a project that cannot be read, which proves nothing about its nodes."""
+    finding = on_run(Code.NO_EVIDENCE, subject.compose_error.removesuffix("."))
+    step = f"To check the file as it is, run {format_command(f'verify {quote_word(str(subject.path))}')}."
+    return Report(
+        str(subject.path), 0, 0, 0, 0, 0.0, (), conclusion=decide([finding], [Question.RUNS], {finding.code.step: step})
+    )
 
 
 def _run_self_test(
@@ -109,9 +105,9 @@ def _run_self_test(
         if not run_evidence.file.is_file():
             raise UsageError("--self-test has to read the file more than once, which a pipe does not allow.", "Name a file.")
         checked = check_run(run_evidence, options)
-    with open_checked_text(checked.run_evidence, options) as (text, _):
-        result = selftest.self_test(text.file, checked.evidence, text.size)
-    return checked.report if isinstance(result, Report) else result
+        with open_checked_text(checked.run_evidence, options) as (text, _):
+            result = selftest.self_test(text.file, checked.evidence, text.size)
+        return result if isinstance(result, CommandResult) else conclude_run(checked, options.request)
 
 
 @contextlib.contextmanager

@@ -27,6 +27,7 @@ from votesync_cli.evidence.reading.earlier_starts import describe_failed_start
 from votesync_cli.evidence.reading.file_growth import FileGrowth
 from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.reading.missing_file import describe_rollback
+from votesync_cli.evidence.reading.observing import record_facts
 from votesync_cli.evidence.reading.watching import RunWatch
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.jsonlines import read_limited_lines
@@ -139,6 +140,14 @@ def _count_resent_messages(client: Service) -> int:
     return len(resent)
 
 
+def _end_wait(engine: Engine, project: ComposeProject, observed: Sequence[ServiceState], growth: FileGrowth) -> None:
+    """Name the nodes that were not tested, and record a file that was only appended to, so that `verify` may count lines."""
+    if untested := describe_untested_nodes(project, observed):
+        print_note(untested)
+    if project.declared_file and growth.is_appended:
+        record_facts(engine, project, observed, is_appended=True)
+
+
 def await_clients(engine: Engine, project: ComposeProject, deadline: float, idle: float | None = None) -> list[ServiceState]:
     """Wait until all clients have ended, or the file has not grown for `idle` seconds. Return the clients.
 
@@ -166,10 +175,9 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float, idle
             growth.note_size(size, now)
             is_over = now - growth.times[-1] > idle
         for statement in watch.take_news(observed, time.time(), is_last=is_over):
-            print_progress(str(statement))
+            print_progress(statement)
         if is_over:
-            if untested := describe_untested_nodes(project, observed):
-                print_note(untested)
+            _end_wait(engine, project, observed, growth)
             return clients
         has_looked_again = not running  # the exit code of a process is known a moment after its end
         activity = f"Waiting for {f'{len(running)} of {len(clients)} clients' if clients else _name_end(idle)}"
@@ -186,7 +194,7 @@ def await_clients(engine: Engine, project: ComposeProject, deadline: float, idle
             print_progress(reason)
         reported = idle_reasons
     for statement in watch.take_news(observed, time.time(), is_last=True):
-        print_progress(str(statement))
+        print_progress(statement)
     raise _timeout_error(
         project, running, _name_end(idle), [*sorted(idle_reasons), *watch.summarize(observed, time.time())], watch
     )

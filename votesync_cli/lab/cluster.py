@@ -37,7 +37,6 @@ from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE
 from votesync_cli.cluster.project.project_files import HISTORY_DIR, chown_to_invoking_user
 from votesync_cli.cluster.project.spec import project_name
 from votesync_cli.commands.options import ClusterOptions
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import UsageError, VotesyncError
 from votesync_cli.evidence.reading.locate import find_evidence_source, open_vote_source
 from votesync_cli.evidence.votelog.stream import Selection
@@ -57,7 +56,6 @@ from votesync_cli.operations.rows import (
     build_status_row,
     sort_services,
 )
-from votesync_cli.operations.run_outcome import MissingFile
 from votesync_cli.operations.sending.lines import send_text
 from votesync_cli.operations.services import apply_action
 from votesync_cli.operations.up.steps import start_cluster
@@ -513,11 +511,7 @@ class Cluster:
             OSError: The file cannot be read, for example because the cluster was never started.
         """
         with _OperationScope(self) as options:
-            try:
-                return verify_run(options, find_evidence_source(options, None, needs_votes=False))
-            except MissingFile as error:
-                log_suppressed_error()
-                return error.report
+            return verify_run(options, find_evidence_source(options, None, needs_votes=False))
 
     # --- helpers ---
 

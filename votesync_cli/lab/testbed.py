@@ -30,7 +30,9 @@ from votesync_cli.evidence.runs.printed import read_printed_records
 from votesync_cli.evidence.votelog.activity import ActivityReader, PrintedLine
 from votesync_cli.lab.cluster import Cluster, Node, _OperationScope
 from votesync_cli.lab.work_dirs import copy_folder, link_surroundings
-from votesync_cli.operations.verification import DEFAULT_OPTIONS, check_run, conclude_run
+from votesync_cli.operations.next_steps import Request
+from votesync_cli.operations.run_outcome import conclude_run
+from votesync_cli.operations.verification import check_run
 from votesync_cli.sections.reader import read_sections
 from votesync_cli.verify.verdict import Report
 
@@ -134,7 +136,7 @@ class TemporaryCluster(Cluster):
             subject = find_evidence_source(options, None, needs_votes=False)
             with open_run_evidence(options, subject, NO_OVERRIDES, None, ROUND_END_WAIT_SECONDS) as found:
                 checked = check_run(found)
-            return replace(conclude_run(checked, DEFAULT_OPTIONS), verdicts=checked.report.verdicts)
+                return replace(conclude_run(checked, Request(is_read_only=True)), verdicts=checked.report.verdicts)
 
     def close(self, *, keep: bool | None = None) -> None:
         """Remove the cluster, and whatever its nodes have left running."""

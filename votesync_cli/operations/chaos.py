@@ -3,43 +3,41 @@
 from __future__ import annotations
 
 import contextlib
+import time
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 
-from votesync_cli.advice import format_command, format_command_line
+from votesync_cli.advice import format_command
 from votesync_cli.chaos import evaluation
-from votesync_cli.chaos.explanation import advise_next_step, show_violation
-from votesync_cli.chaos.results import MIN_MESSAGES, ChaosResult, Counts, find_inconclusive_reasons, timeline_table
+from votesync_cli.chaos.explanation import list_test_steps, show_violation
+from votesync_cli.chaos.results import ChaosResult, Counts, find_inconclusive_reasons, timeline_table
 from votesync_cli.chaos.run import ChaosRun, write_json_lines
+from votesync_cli.chaos.shortage import MIN_MESSAGES
 from votesync_cli.cluster.engines import context
 from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.path_text import remove_directories
+from votesync_cli.evidence.reading.checking import CheckedRun
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS
 from votesync_cli.evidence.reading.finders import find_project_evidence
+from votesync_cli.evidence.reading.service_findings import is_crash
 from votesync_cli.evidence.reading.voting import logs_votes
-from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.file_copies import delay_writers
+from votesync_cli.evidence.runs.starts import Start
+from votesync_cli.evidence.runs.verdicts import shorten_paths, update_verdict
 from votesync_cli.evidence.votelog.events import Event
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.chaos_setup import ChaosSettings, prepare_run
 from votesync_cli.operations.file_watch import FileWatch
-from votesync_cli.operations.run_outcome import add_next_step, advise_on_count, apply_facts, excuse_open_round, gather_facts
-from votesync_cli.operations.verification import (
-    CheckedRun,
-    CheckOptions,
-    check_run,
-    list_private_directories,
-    merge_rules,
-    save_verdict,
-)
-from votesync_cli.progress import (
-    print_progress,
-    show_status_line,
-)
-from votesync_cli.verify.conclusion import Result
-from votesync_cli.verify.outcome import select_observations
-from votesync_cli.verify.run_facts import STILL_WRITING, ChaosFacts, Ending, FileFacts, RunFacts, RunState
+from votesync_cli.operations.next_steps import Request
+from votesync_cli.operations.run_outcome import conclude_run, list_private_directories
+from votesync_cli.operations.verification import CheckOptions, check_run
+from votesync_cli.progress import print_progress, show_status_line
+from votesync_cli.verify.decision import Result
+from votesync_cli.verify.finding import Code, Step, on_run
+from votesync_cli.verify.run_facts import summarize_file
+from votesync_cli.verify.stored_facts import ChaosFacts, Ending
 from votesync_cli.verify.verdict import Report, show_answers
 
 
@@ -59,19 +57,17 @@ def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosRe
         # Nodes that still run may be within a rewrite. Those that write rounds have to go on, since the check awaits one.
         may_rewrite = run.project.declared_file and not run.growth.messages
         with delay_writers(run.project.output) if may_rewrite else contextlib.nullcontext():
-            checked = _check_file(run, ending, is_stopped_next=is_stopped_next)
-        logs = evaluation.vote_events(checked.run_evidence.logs.lines_by_node(), run.started_at, run.clock_zero)
-        counts = evaluation.count_activity(traffic, run.outcomes, [event for event, _ in logs])
-        if run.controls_clients:  # it has started them again, so their histories count the messages
-            settings = settings._replace(messages=None)
-        facts = gather_facts(*checked)._replace(expected_messages=settings.messages)
-        seen = _gather_chaos_facts(run, checked, facts.file, counts, ending, obstacle)._replace(failures=failures)
-        # Once the clients were stopped, the state of the services shows nothing about the program.
-        state = RunState() if run.controls_clients else facts.state
-        facts = facts._replace(chaos=seen, state=state, turns=seen.turns)
-        checked = checked._replace(report=_judge_run(run, checked.report, facts, seen, settings))
-        result = _describe_run(run, checked, facts.file, seen, counts, logs, settings)
-        _save_verdict(run, checked, seen, result, settings)
+            found = find_project_evidence(run.project, run.engine, wait_seconds=ROUND_END_WAIT_SECONDS)
+            checked = check_run(found, CheckOptions(keeps_logs=True))
+            logs = evaluation.vote_events(checked.run_evidence.logs.lines_by_node(), run.started_at, run.clock_zero)
+            counts = evaluation.count_activity(traffic, run.outcomes, [event for event, _ in logs])
+            seen = _gather_facts(run, checked, counts, ending, failures, obstacle)
+            seen = replace(seen, stops_run=is_stopped_next or (bool(run.project.clients) and run.stops_clients(ending)))
+            steps = list_test_steps(run, seen, settings.format_options(), is_fresh=settings.fresh, is_down=is_stopped_next)
+            steps[Step.REPAIR] = checked.report.advice or steps[Step.REPAIR]
+            report = conclude_run(checked, Request(settings.messages), test=seen, test_steps=steps)
+        result = _describe_run(run, checked, report, seen, counts, logs, settings)
+        _save_result(run, checked, result, settings)
         if not is_stopped_next:
             _stop_clients(run, ending)  # after the check, since a correct node need not survive the end of its client
     return result
@@ -93,6 +89,8 @@ def _wait_for_nodes(
 ) -> tuple[Ending, list[str]]:
     """Wait for the nodes after the faults. Return how the run has ended, and each way in which they have not recovered."""
     run.print_step(f"{'All' if run.is_healed else 'Not all'} faults are healed. Waiting for the nodes to write everything.")
+    if run.expected:
+        run.wait_for_rest()
     ending: Ending = "writing" if evaluation.has_histories(run.project) else run.wait_for_round(limit)
     undrained = []
     if run.controls_clients:
@@ -109,57 +107,44 @@ def _wait_for_nodes(
     return "stalled" if undrained and ending != "crashed" else ending, failures
 
 
-def _check_file(run: ChaosRun, ending: Ending, *, is_stopped_next: bool) -> CheckedRun:
-    """Check the file as `verify` does. The user's nodes need not end a round in which the run has ended.
-
-    If the project is stopped next, lost content is reported only then, because a node may be in the middle of a rewrite now.
-    """
-    found = find_project_evidence(run.project, run.engine, wait_seconds=ROUND_END_WAIT_SECONDS)
-    checked = check_run(found, CheckOptions(keeps_logs=True, saves="never", names_old_file=not is_stopped_next))
-    report = checked.report
-    if (ending == "writing" or run.has_repeated_clients) and report.rounds and not run.project.node_kind.is_built_in:
-        return checked._replace(report=excuse_open_round(report))
-    return checked
-
-
-def _gather_chaos_facts(
-    run: ChaosRun, checked: CheckedRun, file: FileFacts, counts: Counts, ending: Ending, obstacle: str
+def _gather_facts(
+    run: ChaosRun, checked: CheckedRun, counts: Counts, ending: Ending, failures: Sequence[str], obstacle: str
 ) -> ChaosFacts:
     """Return what the test has seen. If the clients keep histories, those show whether it had enough load."""
+    report, run_evidence, evidence, _ = checked
     project = run.project
-    seen = run.gather_facts(file, ending, counts.under_load)
+    file = summarize_file(report)
+    seen = run.gather_facts(ending, counts.under_load)
     doubts = [f"{name} could not be restarted: {reason}" for name, reason in run.start_errors.items()]
-    if seen.has_histories:
-        unchecked = evaluation.rules_without_evidence(checked.report) if project.node_kind.is_built_in else []
-        clients = len(project.repeatable_clients)
-        doubts += find_inconclusive_reasons(run.outcomes, counts, clients, unchecked, obstacle, seen.minimum or MIN_MESSAGES)
-    proven_writers = run.prove_two_writers(file, checked.evidence)
-    return seen._replace(crashes=list(run.unexpected_exits.values()), doubts=doubts, proven_writers=proven_writers)
-
-
-def _judge_run(run: ChaosRun, report: Report, facts: RunFacts, seen: ChaosFacts, settings: ChaosSettings) -> Report:
-    """Return the report with its result and the next step."""
-    report = apply_facts(report, facts)
-    conclusion = report.conclusion
-    if facts.is_built_in:
-        return add_next_step(report, report.advice or f"To see what each fault did: {format_command_line('report')}")
-    step = report.advice or (advise_on_count(facts) if conclusion.result is Result.INCONCLUSIVE else "")
-    return add_next_step(
-        report, step or advise_next_step(run, seen, conclusion, settings.format_options(), is_fresh=settings.fresh)
+    if evaluation.has_histories(project):
+        unchecked = evaluation.rules_without_evidence(report) if project.node_kind.is_built_in else []
+        minimum = 1 if seen.delays_writes else MIN_MESSAGES
+        doubts += find_inconclusive_reasons(run.outcomes, counts, len(project.repeatable_clients), unchecked, obstacle, minimum)
+    crashed = {each.service for each in run_evidence.services if is_crash(each, project.node_kind)}  # every check finds those
+    findings = (
+        *(seen.blame(on_run(Code.CRASH, text)) for name, text in run.unexpected_exits.items() if name not in crashed),
+        *(seen.blame(on_run(Code.HANG, failure)) for failure in failures),
+        *(on_run(Code.TOO_LITTLE_LOAD, doubt) for doubt in doubts),
+        *run.list_findings(seen, file, evidence),
     )
+    seen = replace(seen, ends_within_round=evidence.may_be_custom and file.has_open_round)
+    end = Start.at(run_evidence.file, run_evidence.size)
+    return replace(seen, findings=findings, ended_at=time.time(), size=end.size, digest=end.digest)
 
 
 def _describe_run(
     run: ChaosRun,
     checked: CheckedRun,
-    file: FileFacts,
+    report: Report,
     seen: ChaosFacts,
     counts: Counts,
     logs: Sequence[tuple[Event, str]],
     settings: ChaosSettings,
 ) -> ChaosResult:
     """Return what `chaos` prints. After a failure, the vote logs of the test are kept with its record."""
-    report, run_evidence, evidence = checked
+    _, run_evidence, evidence, _ = checked
+    file = summarize_file(report)
+    has_histories = evaluation.has_histories(run.project)
     outcomes = tuple(sorted(run.outcomes, key=lambda outcome: outcome.number))
     timeline = None
     if report.conclusion.result is Result.FAIL:
@@ -180,34 +165,25 @@ def _describe_run(
         settings.seed,
         run.seconds,
         outcomes,
-        counts if seen.has_histories else replace(counts, under_load=seen.tested),
+        counts if has_histories else replace(counts, under_load=seen.tested),
         report.conclusion,
         details,
         timeline,
         run.record,
         logs_votes(run_evidence.node_kind, run_evidence.logs.lines_by_node()),
-        written=None if seen.has_histories else seen.written,
+        written=None if has_histories else run.count_written(file),
         own_lines=own_lines,
         fields=fields,
     )
 
 
-def _save_verdict(run: ChaosRun, checked: CheckedRun, seen: ChaosFacts, result: ChaosResult, settings: ChaosSettings) -> None:
+def _save_result(run: ChaosRun, checked: CheckedRun, result: ChaosResult, settings: ChaosSettings) -> None:
     """Save the result as text and as JSON. Both are packed with the run, so they name no directory of this machine."""
-    report, run_evidence, _ = checked
-    private = list_private_directories(run_evidence)
+    private = list_private_directories(checked.run_evidence)
     project_files.write_file(run.record / "verdict.txt", remove_directories(settings.render_text(result.page), private))
     write_json_lines(run.record / "verdict.jsonl", remove_directories(list(result.to_json()), private))
-    verdict = merge_rules(run_evidence, report)
-    has_earlier_failure = verdict.result is Result.FAIL and verdict.has_failures
-    if run.has_saved_schedule:
-        observations = select_observations(result.conclusion, seen)
-        verdict = verdict.with_chaos(result.to_json(), observations, seen.turns, store.now())
-    if settings.messages and seen.ending not in STILL_WRITING:  # otherwise the test has ended before that number
-        verdict = replace(verdict, expected_messages=settings.messages)
-    if result.conclusion.result is Result.FAIL or not has_earlier_failure:
-        verdict = verdict.with_conclusion(result.conclusion, "chaos", store.now())
-    save_verdict(run_evidence, verdict)
+    if directory := checked.run_evidence.record_directory:
+        update_verdict(directory, partial(replace, chaos=shorten_paths(result.to_json())), private)
 
 
 def _stop_clients(run: ChaosRun, ending: Ending) -> None:

@@ -32,8 +32,9 @@ from votesync_cli.cluster.project.file_set import advise_on_putting_back
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import BuildFailed, CheckFailed, CommandFailed, Interrupted, UsageError
 from votesync_cli.evidence.cluster_advice import explain_missing_majority
+from votesync_cli.evidence.reading.earlier_starts import describe_failed_start
 from votesync_cli.evidence.reading.finders import find_project_evidence
-from votesync_cli.evidence.reading.missing_file import has_failed_start
+from votesync_cli.evidence.reading.observing import record_facts
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.runs.file_copies import has_all_of, keep_before_test, keep_during_test, report_old_file
 from votesync_cli.global_options import GlobalOptions
@@ -42,7 +43,7 @@ from votesync_cli.operations.remove import remove_project
 from votesync_cli.operations.up.backend import StartWatcher
 from votesync_cli.operations.up.old_cluster import OldCluster
 from votesync_cli.operations.up.steps import start_cluster
-from votesync_cli.operations.verification import CheckOptions, check_run
+from votesync_cli.operations.verification import check_run
 from votesync_cli.progress import (
     is_progress_on_terminal,
     print_note,
@@ -51,7 +52,8 @@ from votesync_cli.progress import (
 )
 from votesync_cli.result import PagePart, plural
 from votesync_cli.system import treat_termination_as_interrupt
-from votesync_cli.verify.verdict import Report
+from votesync_cli.verify.stored_facts import ChaosFacts
+from votesync_cli.verify.verdict import CheckedFile
 
 DEFAULT_SECONDS = 60.0
 _FRESH_HINT = "Add --fresh, which builds it and starts it over."
@@ -59,6 +61,8 @@ _FRESH_HINT = "Add --fresh, which builds it and starts it over."
 
 class StartFailed(CheckFailed):
     """The user's project could not be built or started for the test."""
+
+    test: ChaosFacts | None = None  # if that may have ended a node
 
 
 class ChaosSettings(NamedTuple):
@@ -111,6 +115,7 @@ def prepare_run(options: GlobalOptions, settings: ChaosSettings, cleanup: contex
     if project.node_kind.is_hand_written:  # a fault may end a node within a rewrite, or make two nodes write at once
         cleanup.enter_context(keep_during_test(project))
     recorder.ensure_open_run(project, engine.name)
+    record_facts(engine, project, engine.observe(project))  # the test may start services again, and excuses later crashes
     run = _create_run(options, engine, project, settings, statuses)
     _print_plan(run, settings)
     return PreparedRun(run, settings, evaluation.ClientTraffic.begin(project), statuses, obstacle)
@@ -155,7 +160,7 @@ def _start_first(
         with contextlib.ExitStack() as on_failure:
             if not settings.fresh:
                 on_failure.callback(_kill_between_turns, run)
-            with run.watch_start(creates_file=settings.fresh):
+            with _excuse_failed_start(run), run.watch_start(creates_file=settings.fresh):
                 cleanup.callback(run.cancel)
                 yield
             if not settings.fresh:  # no rollback follows from here on
@@ -169,10 +174,24 @@ def _start_first(
         try:
             start_cluster(options, {}, fresh=settings.fresh, watcher=watcher, old=old)
         except (BuildFailed, CommandFailed) as error:
-            if project.node_kind.is_built_in or not (isinstance(error, BuildFailed) or has_failed_start(project)):
-                raise
+            with context.open_engine(options, project) as engine:
+                if not describe_failed_start(find_project_evidence(project, engine)):
+                    raise
             raise StartFailed(error.message, error.hint) from error
     return begun[0] if begun else None
+
+
+@contextlib.contextmanager
+def _excuse_failed_start(run: SlowRun) -> Iterator[None]:
+    """Raise another error for a crash that the test may have caused, so that `up` does not record it as the program's."""
+    try:
+        yield
+    except CommandFailed as error:
+        if not run.excuse_crashes():
+            raise
+        disturbed = StartFailed(error.message, "")
+        disturbed.test = run.gather_facts("crashed", 0)
+        raise disturbed from error
 
 
 def _prepare_stopped_project(options: GlobalOptions, project: ComposeProject, settings: ChaosSettings) -> bool:
@@ -335,14 +354,16 @@ def _create_run(
     record, is_brief = _choose_outputs(project, settings)
     plan = draw_chaos_plan(settings.seed, settings.seconds, len(project.nodes), len(project.repeatable_clients), settings.kinds)
     has_roles = any(node.report.role_name is not None for node in statuses)
-    run = ChaosRun(engine, project, plan if has_roles else without_roles(plan), record, settings.seconds, is_brief)
+    run = ChaosRun(
+        engine, project, plan if has_roles else without_roles(plan), record, settings.seconds, is_brief, settings.messages or 0
+    )
     if settings.is_terminal and not is_brief and is_progress_on_terminal():
         run.news = ChaosNews(options, engine, project, agreed_leader(statuses))
     return run
 
 
-def _check_now(engine: Engine, project: ComposeProject) -> Report:
-    return check_run(find_project_evidence(project, engine), CheckOptions(saves="never")).report
+def _check_now(engine: Engine, project: ComposeProject) -> CheckedFile:
+    return check_run(find_project_evidence(project, engine)).report
 
 
 def _create_slow_run(engine: Engine, project: ComposeProject, settings: ChaosSettings, *, starts_nodes: bool) -> SlowRun:
@@ -358,7 +379,7 @@ def _create_slow_run(engine: Engine, project: ComposeProject, settings: ChaosSet
         seed=settings.seed,
         check_run=check_now,
         starts_nodes=starts_nodes,
-        expected_turns=settings.messages or 0,
+        expected=settings.messages or 0,
     )
 
 

@@ -19,6 +19,7 @@ from votesync_cli.cluster.project.ownership import describe_other_cluster, requi
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import Intent
 from votesync_cli.errors import CheckFailed
+from votesync_cli.evidence.reading.observing import record_facts
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.runs.activity import observe_activity
 from votesync_cli.evidence.runs.file_copies import keep_during_stop, release_spare_copy
@@ -86,6 +87,7 @@ def remove_cluster(
         if engine.hosts:
             discards_hosts = engine.hosts.has_remote_journals(project)
     services = sort_for_removal(engine.observe(project))
+    record_facts(engine, project, services)
     activity = observe_activity(engine, project, services) if services else None
     has_nodes = any(service.role == "node" for service in services)
     report_services(services, "waiting", "pending")

@@ -1,235 +1,190 @@
-"""Gathers the facts about a run, and adds to its report the result and the one thing to do next."""
+"""Gives a checked run its result: gathers the stored facts and the present state, has them judged, and stores what is new."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from math import inf
-from typing import NamedTuple
+from pathlib import Path
 
-from votesync_cli.advice import advise_fresh_start, format_command, format_command_line, format_fresh_chaos, quote_word
-from votesync_cli.cluster.deploy.failures import (
-    find_failures,
-    group_failures,
-    has_crashed,
-    has_ended,
-    has_finished,
-    have_all_nodes_finished,
-    name_services,
-)
+from node_runtime.state_paths import StatePaths
+from votesync_cli.advice import format_command, get_project_flags
+from votesync_cli.cluster.deploy.failures import has_crashed, has_ended, has_finished, have_all_nodes_finished
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.idle_clients import advise_on_sending
-from votesync_cli.cluster.project.services import ComposeProject, NodeKind
-from votesync_cli.errors import EnvironmentFault, Inconclusive
-from votesync_cli.evidence.reading.checking import find_unanswered_of_run
-from votesync_cli.evidence.reading.earlier_starts import describe_failed_start, describe_older_lines, describe_untested_code
-from votesync_cli.evidence.reading.evidence import RunEvidence
-from votesync_cli.evidence.reading.idle_nodes import find_idle_nodes
-from votesync_cli.evidence.reading.missing_file import advise_on_missing_output, has_no_messages
+from votesync_cli.cluster.project.file_set import has_same_content
+from votesync_cli.cluster.project.services import OUTPUT_FILE
+from votesync_cli.evidence.reading.checking import CheckedRun, list_new_broken_rules, recall_broken_rules
+from votesync_cli.evidence.reading.earlier_starts import (
+    count_earlier_entries,
+    describe_failed_start,
+    describe_lost_beginning,
+    describe_older_lines,
+    describe_untested_code,
+)
+from votesync_cli.evidence.reading.evidence import NO_OVERRIDES, RunEvidence
+from votesync_cli.evidence.reading.missing_file import describe_other_files
+from votesync_cli.evidence.reading.observing import Observation, is_under_chaos, observe_run
 from votesync_cli.evidence.reading.own_lines import is_binary_file
-from votesync_cli.evidence.reading.stall import STALL_SECONDS, describe_run, is_running_client, list_stalled
-from votesync_cli.evidence.runs.verdicts import RunVerdict
-from votesync_cli.evidence.votelog.node_output import escape_for_terminal
-from votesync_cli.notes import FILE_HAS_STOPPED, Note
+from votesync_cli.evidence.reading.service_findings import check_services, is_crash
+from votesync_cli.evidence.reading.stall import (
+    STALL_SECONDS,
+    Pause,
+    describe_failures,
+    describe_unanswered,
+    explain_empty_file,
+    explain_pause,
+    is_running_client,
+    list_stalled,
+)
+from votesync_cli.evidence.runs.starts import Start
+from votesync_cli.evidence.runs.verdicts import OUTDATED, RunVerdict, hash_checked_bytes, stamp_run, update_verdict
+from votesync_cli.operations.next_steps import Request, list_steps
+from votesync_cli.operations.write_obstacle import find_write_obstacle
 from votesync_cli.result import plural
-from votesync_cli.verify.answers import FAILURES, Code, Finding, Question, Reply
-from votesync_cli.verify.check import Evidence
-from votesync_cli.verify.conclusion import Result
-from votesync_cli.verify.findings import join_names
-from votesync_cli.verify.next_step import format_next_step
-from votesync_cli.verify.outcome import decide_outcome
-from votesync_cli.verify.questions import count_written, has_all_messages, has_run_ended
-from votesync_cli.verify.run_facts import RunFacts, RunState, is_open_round, summarize_file
-from votesync_cli.verify.verdict import Report, Status, Verdict, add_notes
+from votesync_cli.verify.decision import Result
+from votesync_cli.verify.finding import Code, Step
+from votesync_cli.verify.judge import judge_run
+from votesync_cli.verify.message_count import describe_shortfall
+from votesync_cli.verify.run_facts import FileFacts, RunFacts, RunState, summarize_file
+from votesync_cli.verify.stored_facts import STILL_WRITING, ChaosFacts, FileState, StoredFacts, TurnCount
+from votesync_cli.verify.verdict import CheckedFile, Report, Status, Verdict
+
+_MOMENTARY = (Code.CANNOT_WRITE, Code.STILL_RUNNING, Code.UNANSWERED, Code.STALE_COPY)  # they can end without a trace
+_OPEN_ROUND = Verdict("complete", Status.NOT_CHECKED, "", "a run that has ended its last round")
 
 
-class Request(NamedTuple):
-    """What the user has asked of a check."""
+def conclude_run(
+    checked: CheckedRun,
+    request: Request,
+    *,
+    may_be_stale: bool = False,
+    test: ChaosFacts | None = None,
+    test_steps: Mapping[Step, str] | None = None,
+) -> Report:
+    """Return the report with its result, and store the new facts and that result with the run. Raises: OSError.
 
-    expected_messages: int | None = None
-    is_strict: bool = False
-    is_about_run: bool = False  # and not about the file as it is now, so failures that earlier checks have found count too
-    run: str = ""  # the value of --run, for a suggested command
-    can_advise: bool = True  # commands that are suggested would work
-
-
-class MissingFile(Inconclusive):
-    """There is no file to check. The `report` says how the run stands; it has no verdicts."""
-
-    report: Report
-
-
-def explain_missing_file(error: Inconclusive, run_evidence: RunEvidence, evidence: Evidence, request: Request) -> MissingFile:
-    """Return the error for a missing file with how the run stands, and without a hint that this state makes useless."""
-    unanswered = find_unanswered_of_run(run_evidence, evidence)
-    notes = list(describe_run(run_evidence, unanswered))
-    project = run_evidence.project
-    hint = "" if _is_explained(notes, run_evidence) and project and has_no_messages(project) else error.hint
-    explained = MissingFile("\n".join((error.message, *map(str, notes))), hint)
-    report = Report(str(run_evidence.file), size=0, blocks=0, rounds=0, sessions=0, seconds=0.0, verdicts=())
-    report = replace(report, unanswered=len(unanswered), failed_start=describe_failed_start(run_evidence))
-    report = add_notes(report, Note(error.message, is_about_run=True), *notes)
-    judged = add_result(report, run_evidence, evidence, request, run_evidence.read_verdict_of_services())
-    if project or judged.conclusion.reason is Code.CRASH:
-        explained.report = add_next_step(judged, judged.conclusion.next_step or hint)
-    else:  # a run may have been recorded without its file, although the nodes wrote one
-        explained.report = replace(report, advice=hint)
-    return explained
-
-
-def _is_explained(notes: Iterable[Note], run_evidence: RunEvidence) -> bool:
-    """Return whether the notes say why the nodes that exist now write nothing."""
-    return any(note.problem or note.explains_pause for note in notes) and not run_evidence.has_recorded_services
-
-
-def describe_caveat(report: Report, run_evidence: RunEvidence, *, can_advise: bool) -> str:
-    """Return `Report.caveat`: that the current code has written none of the file, and how to test it. Raises: OSError."""
-    fact = describe_untested_code(report, run_evidence)
-    project = run_evidence.project
-    if not (fact and project and can_advise):
-        return fact
-    if not project.node_kind.is_built_in:
-        return f"{fact} {advise_fresh_start(project.directory)}"
-    # An operator of the installed node has no code to test, and wants no test messages in a permanent log.
-    if project.source_dir is None or not run_evidence.is_growing:
-        return fact
-    if report.failed:  # new lines would not take the place of the wrong ones
-        return f"{fact} To test the current code, run {format_command('down')} and {format_command('up --fresh')}."
-    if any(map(is_running_client, run_evidence.services)):
-        return f"{fact} Clients are still running; {format_command('wait')} waits for them."
-    return f"{fact} To test the current code, {advise_on_sending(project)}."
-
-
-def add_result(report: Report, run_evidence: RunEvidence, evidence: Evidence, request: Request, verdict: RunVerdict) -> Report:
-    """Return the report with its result, to which the stored `verdict` adds what only `chaos` could see. Raises: OSError."""
-    facts = gather_facts(report, run_evidence, evidence)._replace(
-        expected_messages=request.expected_messages or verdict.expected_messages,
-        is_strict=request.is_strict,
-        observations=_recall_observations(verdict, run_evidence, request),
-        turns=verdict.turns,
+    `test` is what `chaos` has seen, if this check is its end. Its steps take the place of those of `verify`.
+    """
+    file, run_evidence, evidence, unanswered = checked
+    stored = run_evidence.read_verdict().read_facts()
+    sha256 = hash_checked_bytes(run_evidence.file, run_evidence.size) if run_evidence.record_directory else ""
+    seen = observe_run(run_evidence, unanswered, stored)
+    whole = recall_broken_rules(file, run_evidence, stored.broken_rules, sha256)
+    tests = (*stored.tests, *filter(None, [test]))
+    facts = _gather_facts(checked._replace(report=whole), seen, stored.file_states, tests, request, is_test=test is not None)
+    facts = facts._replace(may_be_stale=may_be_stale)
+    older_lines = (
+        describe_older_lines(whole, run_evidence, evidence) if evidence.may_be_custom and not facts.untested_code else ""
     )
-    report = apply_facts(report, facts)
-    if evidence.may_be_custom and not facts.untested_code:
-        report = replace(report, older_lines=describe_older_lines(report, run_evidence, evidence))
-    step = _choose_next_step(report, facts, run_evidence, request.run) if request.can_advise else report.advice
-    return add_next_step(report, step)
+    is_restarted = bool(older_lines or facts.untested_code) or any(failure.is_past for failure in seen.failures)
+    cause = explain_empty_file(seen.pause)
+    steps = list_steps(facts, run_evidence, request, repair=file.advice, is_restarted=is_restarted, cause=cause)
+    report = Report.of(whole, judge_run(facts, steps | dict(test_steps or {})))
+    report = replace(_add_remarks(report, checked, facts, seen.pause, request), older_lines=older_lines)
+    state = replace(seen.file_state, expected=facts.expected_messages, shortfall=describe_shortfall(facts))
+    if facts.chaos and facts.chaos.controls_clients:  # it has started them again, so the number says nothing about this file
+        state = replace(state, expected=0, shortfall="")
+    new = seen._replace(file_state=state).list_new_facts(stored)
+    broken = [each for each in file.failed if each in report.failed]
+    new = replace(
+        new, tests=tests[len(stored.tests) :], broken_rules=list_new_broken_rules(broken, stored.broken_rules, sha256)
+    )
+    if not request.is_read_only:
+        _save_result(run_evidence, report, new, sha256)
+    return report
 
 
-def apply_facts(report: Report, facts: RunFacts) -> Report:
-    """Return the report with the result that follows from these facts."""
-    conclusion = decide_outcome(facts)
-    if conclusion.result is not Result.FAIL:
-        report = excuse_open_round(report)
-    if conclusion.result is Result.FAIL or conclusion.get_reply(Question.WRITERS) is not Reply.NOT_TESTED:
-        report = replace(report, findings=tuple(note for note in report.findings if not note.lacks_exclusion_check))
-    if conclusion.result is Result.PASS and has_all_messages(facts):  # so the file has stopped because it is whole
-        notes = (note for note in report.findings if not (note.stalled_seconds or note.explains_pause))
-        report = replace(report, findings=tuple(notes))
-    return replace(report, decision=conclusion, may_be_custom=not facts.is_built_in, is_only_text=facts.is_only_text)
+def _gather_facts(
+    checked: CheckedRun,
+    seen: Observation,
+    file_states: Sequence[FileState],
+    tests: Sequence[ChaosFacts],
+    request: Request,
+    *,
+    is_test: bool,
+) -> RunFacts:
+    """Return all that the result depends on. Raises: OSError."""
+    report, run_evidence, evidence, _ = checked
+    last_test = tests[-1] if tests and (is_test or not _has_start_since(tests[-1], run_evidence.services)) else None
+    is_as_tested = bool(tests) and (tests[-1].size, tests[-1].digest) == (seen.file_state.size, seen.file_state.digest)
+    chaos = None
+    if last_test and (is_test or (evidence.may_be_custom and _has_ended_run(last_test, is_as_tested=is_as_tested))):
+        chaos = last_test
+    turns = next((test.turns for test in reversed(tests) if test.turns.seen), TurnCount())
+    file = _gather_file(checked, chaos)
+    expected = request.expected_messages or seen.file_state.expected
+    is_counted = expected or evidence.may_be_custom
+    states = [*file_states, seen.file_state]
+    return RunFacts(
+        file,
+        # Once the clients were stopped, the state of the services shows nothing about the program.
+        RunState() if chaos and chaos.controls_clients else _gather_state(checked, seen),
+        list(check_services(seen.failures, run_evidence.node_kind, tests)),
+        [replace(state, has_stopped=False) if is_under_chaos(run_evidence, state.seen_at) else state for state in states],
+        tests,
+        last_test,
+        chaos,
+        is_test,
+        turns if is_as_tested else replace(turns, is_complete=False),
+        count_earlier_entries(run_evidence, as_lines=bool(file.unread_lines)) if is_counted else 0,
+        any(state.is_appended and Start(state.size, state.digest).is_in(run_evidence.file) for state in states),
+        expected,
+        untested_code=describe_untested_code(report, run_evidence) if evidence.may_be_custom else "",
+        has_failed_start=bool(describe_failed_start(run_evidence)),
+        may_be_custom=evidence.may_be_custom,
+        is_only_text=not (run_evidence.project or run_evidence.record_directory),
+        is_strict=request.is_strict,
+        is_restored=bool(evidence.restored_size),
+        is_repaired=any(repair.ts >= run_evidence.began_at for repair in report.repairs),
+    )
 
 
-def excuse_open_round(report: Report) -> Report:
-    """Return the report without the failure of an open last round, which the user's nodes may leave if their run goes on."""
-    excused = Verdict("complete", Status.NOT_CHECKED, "", "a run that has ended its last round")
-    return replace(report, verdicts=tuple(excused if is_open_round(verdict) else verdict for verdict in report.verdicts))
+def _has_start_since(test: ChaosFacts, services: Iterable[ServiceState]) -> bool:
+    return any((each.started_at or 0) > test.ended_at and not each.restarts for each in services)
 
 
-def add_next_step(report: Report, step: str) -> Report:
-    """Return the report with this next step."""
-    return replace(report, decision=report.conclusion._replace(next_step=step))
+def _gather_file(checked: CheckedRun, chaos: ChaosFacts | None) -> FileFacts:
+    """Return what the rules have found in the file. Raises: OSError."""
+    file = summarize_file(checked.report)._replace(is_gone=checked.run_evidence.lacks_file)
+    if file.has_own_format:
+        file = file._replace(is_binary=is_binary_file(checked.run_evidence.file))
+    if chaos and (chaos.ending == "writing" or chaos.has_repeated_clients) and file.rounds:
+        return file._replace(has_open_round=False)  # the user's nodes need not end the round in which a test has ended
+    return file
 
 
-def _recall_observations(verdict: RunVerdict, run_evidence: RunEvidence, request: Request) -> list[Finding]:
-    """Return what `chaos` has seen. Services that were started since may run other code, but the run keeps its failures."""
-    started_at = max((each.started_at or 0 for each in run_evidence.services if not each.restarts), default=0)
-    if started_at <= verdict.observed_at:
-        # Compose removes a service without a record, so only the last check then knows of its crash.
-        earlier = verdict.conclusion.findings if verdict.conclusion and not run_evidence.services else ()
-        return [*verdict.observations, *(finding for finding in earlier if finding.code is Code.CRASH)]
-    return [finding for finding in verdict.observations if request.is_about_run and finding.answer is Reply.NO]
+def _has_ended_run(test: ChaosFacts, *, is_as_tested: bool) -> bool:
+    """Return whether a test has seen the end of the run: it has stopped one that was still written, or seen the file stop."""
+    if test.controls_clients or test.ending == "stalled":
+        return is_as_tested
+    return test.stops_run and test.ending in STILL_WRITING
 
 
-def advise_on_count(facts: RunFacts, run: str = "") -> str:
-    """Return the command that passes a run which has stopped, if all that it lacks is the number of messages; otherwise ""."""
-    count = count_written(facts)
-    state = facts.state
-    if facts.chaos:
-        goes_on = not has_run_ended(facts)
-    else:
-        goes_on = bool(state.running_clients) or (state.may_write and not state.finished_clients)
-    has_stopped = state.idle_nodes or state.stalled_seconds or state.is_past or not goes_on
-    if count <= (facts.expected_messages or 0) or not has_stopped:
-        return ""
-    if decide_outcome(facts._replace(expected_messages=count)).result is not Result.PASS:
-        return ""
-    option = f"--run {quote_word(run)} " if run else ""
-    # A gap in the numbers may be a real loss, so the user has to know the count from elsewhere.
-    condition = f"If your clients have sent exactly {count:,}" if facts.file.problems else "If that is all"
-    if facts.expected_messages:
-        condition = f"If {count:,} is the right number"
-    return format_next_step(f"{condition}, run:", format_command_line(f"verify {option}--messages {count}"))
-
-
-def _choose_next_step(report: Report, facts: RunFacts, run_evidence: RunEvidence, run: str) -> str:
-    """Return the one step that would decide an inconclusive result, undo a failure, or test more than this check has."""
-    conclusion = report.conclusion
-    project = run_evidence.project
-    if report.advice or facts.is_only_text:
-        return report.advice
-    if conclusion.result is Result.INCONCLUSIVE and (step := advise_on_count(facts, run)):
-        return step
-    if project is None:
-        return ""
-    if conclusion.reason is Code.STALE_COPY and facts.state.is_past:
-        return format_next_step("To check the run as it was recorded, run:", format_command_line("verify --run latest"))
-    if conclusion.reason in (Code.CANNOT_WRITE, Code.STALE_COPY):
-        return format_next_step("To see why, run:", format_command_line("status"))
-    if conclusion.reason is Code.STILL_RUNNING and facts.state.running_clients and not facts.state.is_past:
-        return format_next_step(
-            "Wait for the clients, and check again:", format_command_line("wait"), format_command_line("verify")
-        )
-    return "" if facts.is_built_in else _advise_on_users_nodes(report, facts, run_evidence, project)
-
-
-def _advise_on_users_nodes(report: Report, facts: RunFacts, run_evidence: RunEvidence, project: ComposeProject) -> str:
-    conclusion = report.conclusion
-    has_findings = any(each.answer in FAILURES for each in conclusion.answers)
-    if report.failed_start and project.declared_file:  # --fresh would empty a file that the nodes may need
-        advice = format_next_step("Then start the project again:", format_command_line("up"))
-    elif facts.untested_code or (report.older_lines and has_findings):
-        advice = advise_fresh_start(project.directory)
-    elif report.is_empty:
-        advice = _advise_on_empty_file(report, run_evidence, project)
-    elif has_findings or not _was_calm(run_evidence):
-        return ""
-    else:
-        return _advise_on_slow_test(facts, project)
-    return "" if not report.failed_start and any(note.advice == advice for note in report.findings) else advice
-
-
-def _advise_on_slow_test(facts: RunFacts, project: ComposeProject) -> str:
-    text = "The run was calm, so a wrong vote can pass by luck. Test with slow nodes"
-    if facts.file.has_own_format:
-        text = "Test whether one node writes at a time"
-    if project.declared_file:  # --fresh would empty a file that the nodes may need
-        return format_next_step(f"{text}:", format_command_line("down"), format_command_line("chaos --kinds slow"))
-    count = f" --messages {facts.expected_messages}" if facts.expected_messages else ""
-    return format_next_step(f"{text}:", format_fresh_chaos(f"--kinds slow{count}"))
-
-
-def _was_calm(run_evidence: RunEvidence) -> bool:
-    """Return whether no run that has written the file was tested by `chaos`."""
-    return not any(part.run and part.run.chaos for part in run_evidence.file_history.parts)
-
-
-def _advise_on_empty_file(report: Report, run_evidence: RunEvidence, project: ComposeProject) -> str:
-    """Return what to do if the nodes have written nothing. Starting over would only give the same result."""
-    if has_no_messages(project):
-        if _is_explained(report.findings, run_evidence):
-            return ""
-        if run_evidence.is_growing and any(map(is_running_client, run_evidence.services)):
-            return f"{format_command('wait')} waits for the clients, and shows where a run stops."
-    return advise_on_missing_output(project, is_running=run_evidence.is_growing)
+def _gather_state(checked: CheckedRun, seen: Observation) -> RunState:
+    """Return how the services stand. Raises: OSError."""
+    _, run_evidence, evidence, unanswered = checked
+    services = sorted(run_evidence.services, key=lambda each: (each.role != "node", each.id, each.service))
+    clients = [each for each in services if each.role == "client"]
+    began_at = min((each.started_at or 0 for each in services if each.role == "node"), default=0)
+    have_nodes_finished = have_all_nodes_finished(services)
+    return RunState(
+        # A job that has ended before any node began, such as one that prepares a file, has sent nothing.
+        finished_clients=[each.service for each in clients if has_finished(each) and (each.ended_at or inf) > began_at],
+        running_clients=[each.service for each in clients if not (has_ended(each) or have_nodes_finished)],
+        stopped_clients=_list_stopped(services, "client"),
+        stopped_nodes=_list_stopped(services, "node"),
+        has_crash=any(is_crash(each, run_evidence.node_kind) for each in services),
+        stalled_seconds=seen.pause.seconds if seen.pause.is_stalled else 0.0,
+        is_past=run_evidence.has_recorded_services,
+        unanswered=len(unanswered),
+        needs_no_clients=run_evidence.has_declared_file and not clients,
+        have_nodes_finished=have_nodes_finished,
+        idle_nodes=seen.idle_nodes,
+        may_write=evidence.may_be_custom and run_evidence.is_growing and not (seen.idle_nodes or have_nodes_finished),
+        written_at=seen.file_state.written_at,
+        write_obstacle="" if evidence.may_be_custom else _find_obstacle(checked),
+    )
 
 
 def _list_stopped(services: Iterable[ServiceState], role: str) -> list[str]:
@@ -238,93 +193,84 @@ def _list_stopped(services: Iterable[ServiceState], role: str) -> list[str]:
     return [each.service for each in stopped if each.role == role]
 
 
-def _describe_restart_errors(run_evidence: RunEvidence) -> Iterator[str]:
-    """Yield a clause on the nodes that were started again. The engine no longer has their exit code then."""
-    nodes = [each for each in run_evidence.services if each.role == "node" and each.restarts and not has_crashed(each)]
-    failures = [each for each in find_failures(nodes, run_evidence.read_output) if each.error and each.error.may_be_fatal]
-    for group in group_failures(failures):
-        restart = f"{'were' if group[1:] else 'was'} started again by the `restart` policy"
-        message = group[0].error.message if group[0].error else ""
-        yield f"{name_services(group)} printed an error, and {restart} ({escape_for_terminal(message)})"
-    silent = sorted({node.service for node in nodes} - {each.service.service for each in failures})
-    if silent and not run_evidence.node_kind.is_built_in:  # a crash in C prints nothing
-        yield f"{join_names(silent)} ended, and the `restart` policy has started {'them' if silent[1:] else 'it'} again"
-
-
-def _describe_waiting_messages(report: Report, run_evidence: RunEvidence, evidence: Evidence) -> str:
-    """Return a clause if votesync's own nodes leave messages unwritten, which an edited node may do and still report health."""
-    if not run_evidence.is_live or run_evidence.has_recorded_services or evidence.may_be_custom:
+def _find_obstacle(checked: CheckedRun) -> str:
+    """Return a clause if votesync's own nodes cannot write now. An edited node may report health and still write nothing."""
+    _, run_evidence, evidence, unanswered = checked
+    if evidence.is_disk_full:
+        return f"the cluster cannot write now: the disk that has {run_evidence.file} is full"
+    if not (run_evidence.engine and run_evidence.project) or run_evidence.has_recorded_services:
         return ""
-    waiting = list_stalled(find_unanswered_of_run(run_evidence, evidence)) if report.unanswered else ()
-    if waiting and run_evidence.read_quiet_seconds() >= STALL_SECONDS and any(map(is_running_client, run_evidence.services)):
+    obstacle = find_write_obstacle(run_evidence.engine, run_evidence.project, run_evidence.services)
+    waiting = list_stalled(unanswered) if any(map(is_running_client, run_evidence.services)) else ()
+    if waiting and not obstacle and run_evidence.read_quiet_seconds() >= STALL_SECONDS:
         return f"the cluster writes nothing now, although {plural(len(waiting), 'message')} wait"
-    return ""
+    return obstacle
 
 
-def _is_crash(service: ServiceState, node_kind: NodeKind) -> bool:
-    """Return whether a service has failed by a fault of its program.
-
-    votesync's own programs say by their exit code that they have ended on purpose (docs/reference/exit-codes.md#services): a
-    node because its disk or its port has failed, and a demo client because its messages have timed out.
-    """
-    if node_kind.is_built_in and service.role == "node" and service.exit_code == EnvironmentFault.exit_code:
-        return False
-    if service.role == "client" and service.exit_code == 1 and not node_kind.is_hand_written:
-        return False
-    return has_crashed(service)
-
-
-def _list_finished_clients(services: Sequence[ServiceState]) -> list[str]:
-    """Return the clients that have finished, but no job that ended before any node began, such as one that prepares a file."""
-    began_at = min((each.started_at or 0 for each in services if each.role == "node"), default=0)
-    clients = (each for each in services if each.role == "client")
-    return [each.service for each in clients if has_finished(each) and (each.ended_at or inf) > began_at]
-
-
-def _gather_state(report: Report, run_evidence: RunEvidence, evidence: Evidence) -> RunState:
-    """Return how the services stand. Raises: OSError."""
-    services = sorted(run_evidence.services, key=lambda each: (each.role != "node", each.id, each.service))
-    clients = [each for each in services if each.role == "client"]
-    problems = dict.fromkeys(note.problem for note in report.findings if note.is_about_run)
-    crashed = [each.service for each in services if _is_crash(each, run_evidence.node_kind)]
-    if not crashed and any(map(has_crashed, services)):  # the notes call each exit with an error a problem
-        problems.clear()
-    have_nodes_finished = have_all_nodes_finished(services)
-    idle_nodes, written_at = find_idle_nodes(run_evidence)
-    return RunState(
-        finished_clients=_list_finished_clients(services),
-        running_clients=[each.service for each in clients if not (has_ended(each) or have_nodes_finished)],
-        stopped_clients=_list_stopped(services, "client"),
-        stopped_nodes=_list_stopped(services, "node"),
-        crashed=crashed,
-        stalled_seconds=max((note.stalled_seconds for note in report.findings), default=0.0),
-        is_past=run_evidence.has_recorded_services,
-        problems=[problem for problem in problems if problem not in ("", FILE_HAS_STOPPED)],
-        unanswered=report.unanswered,
-        needs_no_clients=run_evidence.has_declared_file and not clients,
-        have_nodes_finished=have_nodes_finished,
-        idle_nodes=idle_nodes,
-        may_write=evidence.may_be_custom and run_evidence.is_growing and not (idle_nodes or have_nodes_finished),
-        written_at=written_at,
-        restart_errors=list(_describe_restart_errors(run_evidence)),
-        write_obstacle=evidence.write_obstacle or _describe_waiting_messages(report, run_evidence, evidence),
+def _add_remarks(report: Report, checked: CheckedRun, facts: RunFacts, pause: Pause, request: Request) -> Report:
+    """Return the report with all that is only displayed. Raises: OSError."""
+    _, run_evidence, evidence, unanswered = checked
+    names = run_evidence.node_names
+    remarks = [*describe_unanswered(unanswered, names.session_noun), *describe_failures(pause.failures, names)]
+    remarks += describe_lost_beginning(run_evidence)
+    if run_evidence.project and report.is_empty and report.conclusion.reason is not Code.EMPTY_FILE:  # its step says this too
+        remarks += filter(None, [describe_other_files(run_evidence.project)])
+    if evidence.may_be_custom and report.conclusion.result is not Result.FAIL:  # such nodes may leave a round open for now
+        report = replace(report, verdicts=tuple(_OPEN_ROUND if each.is_open_round else each for each in report.verdicts))
+    return replace(
+        report,
+        run_remarks=tuple(remarks),
+        pause_remarks=tuple(explain_pause(pause)),
+        failed_clients=sum(each.role == "client" and has_crashed(each) for each in run_evidence.services),
+        caveat=describe_caveat(report, run_evidence, can_advise=request.can_advise),
+        may_be_stale=facts.may_be_stale,
+        may_be_custom=facts.may_be_custom,
+        is_only_text=facts.is_only_text,
     )
 
 
-def gather_facts(report: Report, run_evidence: RunEvidence, evidence: Evidence) -> RunFacts:
-    """Return what the file and the services show now. Raises: OSError."""
-    state = _gather_state(report, run_evidence, evidence)
-    file = summarize_file(report)
-    if file.has_own_format:
-        file = file._replace(is_binary=is_binary_file(run_evidence.file))
-    return RunFacts(
-        file,
-        state,
-        untested_code=describe_untested_code(report, run_evidence) if evidence.may_be_custom else "",
-        has_failed_start=bool(report.failed_start),
-        is_built_in=not evidence.may_be_custom,
-        is_only_text=not (run_evidence.project or run_evidence.run or run_evidence.directory),
-        may_be_stale=report.may_be_stale,
-        is_restored=bool(evidence.restored_size),
-        is_repaired=any(repair.ts >= run_evidence.began_at for repair in report.repairs),
-    )
+def describe_caveat(report: CheckedFile, run_evidence: RunEvidence, *, can_advise: bool) -> str:
+    """Return `Report.caveat`: that the current code has written none of the file, and how to test it. Raises: OSError."""
+    project = run_evidence.project
+    fact = describe_untested_code(report, run_evidence) if run_evidence.node_kind.is_built_in else ""
+    # An operator of the installed node has no code to test, and wants no test messages in a permanent log.
+    if not (fact and project and can_advise and project.source_dir and run_evidence.is_growing):
+        return fact
+    if report.failed:  # new lines would not take the place of the wrong ones
+        return f"{fact} To test the current code, run {format_command('down')} and {format_command('up --fresh')}."
+    if any(map(is_running_client, run_evidence.services)):
+        return f"{fact} Clients are still running; {format_command('wait')} waits for them."
+    return f"{fact} To test the current code, {advise_on_sending(project)}."
+
+
+def _save_result(run_evidence: RunEvidence, report: Report, new: StoredFacts, sha256: str) -> None:
+    """Store a check with its run, unless it rests on other evidence than the run's, or the run is an archive."""
+    run = run_evidence.run or run_evidence.last_run
+    reason = report.conclusion.reason
+    if run is None or run_evidence.overrides != NO_OVERRIDES or not StatePaths.around_run(run.path):
+        return
+    copy = run.path / OUTPUT_FILE
+    has_other_file = not run_evidence.run and copy.is_file() and not has_same_content(run_evidence.file, copy)
+    if has_other_file or reason is Code.FAILED_START:  # a start that has failed is no part of the run
+        return
+    stamp = stamp_run(run.path, run_evidence.file, run_evidence.size, run_evidence.services)
+    if reason in _MOMENTARY and not run_evidence.has_recorded_services:
+        stamp = OUTDATED
+
+    def add_check(verdict: RunVerdict) -> RunVerdict:
+        command = "chaos" if new.tests else "verify"
+        return replace(verdict.add_facts(new).with_result(report.conclusion, command, report.to_json(), stamp), sha256=sha256)
+
+    update_verdict(run.path, add_check, list_private_directories(run_evidence))
+
+
+def list_private_directories(run_evidence: RunEvidence) -> list[Path]:
+    """Return the directories of this machine that a verdict may name: the project's, and those of mounts outside of it."""
+    directories = []
+    if project := run_evidence.project:
+        directories += [project.directory, *(mount.source.parent for node in project.nodes for mount in node.volumes)]
+    elif run_evidence.run and (paths := StatePaths.around_run(run_evidence.run.path)):
+        directories.append(paths.project_directory)
+    if typed_file := get_project_flags().file:  # suggested commands repeat it, perhaps with a symbolic link
+        directories.insert(0, typed_file.parent)
+    return directories

@@ -18,6 +18,7 @@ from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.typed_names import join_display_names, parse_display_name
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError, nearest
+from votesync_cli.evidence.reading.observing import record_facts
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.evidence.runs.file_copies import keep_during_stop
 from votesync_cli.global_options import GlobalOptions
@@ -93,6 +94,8 @@ def apply_action(
     with open_project(global_options) as (engine, project):
         typed = [project.to_service_name(text) for text in join_display_names(nodes, project.all_service_names)]
         run = _ActionRun(engine, project, command, [_select_services(engine, project, text) for text in typed])
+        if ACTIONS[command].starts or not project.node_kind.is_built_in:  # a stop may end a hang of the user's nodes
+            record_facts(engine, project, engine.observe(project))
         if ACTIONS[command].starts:
             run.start_services(check=check)
         else:

@@ -7,9 +7,9 @@ from itertools import islice, takewhile
 
 from votesync_cli.result import plural
 from votesync_cli.verify.changes import Cause, Differences, FileChange
-from votesync_cli.verify.findings import ZERO_BYTES, printable_text
 from votesync_cli.verify.line_index import ComparedFiles, IndexedLines
 from votesync_cli.verify.normalize import CR_LINE_ENDS
+from votesync_cli.verify.quoting import ZERO_BYTES, printable_text
 from votesync_cli.verify.verdict import Diagnosis
 
 _MAX_QUOTED_LINES = 3

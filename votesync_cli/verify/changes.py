@@ -17,8 +17,8 @@ from enum import StrEnum
 from itertools import chain, islice, pairwise
 from typing import NamedTuple
 
-from votesync_cli.verify.findings import ZERO_BYTES
 from votesync_cli.verify.line_index import FOREIGN, MESSAGE_START, ComparedFiles, IndexedLines
+from votesync_cli.verify.quoting import ZERO_BYTES
 
 MAX_CHANGES = 10  # if a file has more changes, they are counted instead of listed
 _MAX_GAPS = 200  # this is higher than MAX_CHANGES, because one change of the order can leave many gaps

@@ -13,24 +13,17 @@ from typing import Any, BinaryIO
 from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.cluster.project.services import BUILT_IN, NodeKind
-from votesync_cli.notes import Note
+from votesync_cli.result import PagePart
 from votesync_cli.sections.reader import PrintedSections
 from votesync_cli.verify.client_starts import ClientStarts
-from votesync_cli.verify.findings import (
-    EarlierBlockQuery,
-    RuleResult,
-    Violations,
-    count_lines,
-    locate_block,
-    locate_offset,
-    printable_text,
-)
+from votesync_cli.verify.finding import Finding
 from votesync_cli.verify.history import Histories
-from votesync_cli.verify.journal_evidence import NodeJournal
-from votesync_cli.verify.mistakes import MAX_BLOCKS, MAY_BE_MISSING, ClientTally, SentMessages, find_mixed_blocks
+from votesync_cli.verify.mistakes import MAX_BLOCKS, ClientTally, SentMessages, find_mixed_blocks, suspect_loss
 from votesync_cli.verify.normalize import BYTE_ORDER_MARK, find_saved_form
 from votesync_cli.verify.promises import JOURNALS, RULES
+from votesync_cli.verify.quoting import count_lines, locate_block, locate_offset, printable_text
 from votesync_cli.verify.reader import NO_TRAILING_SPACE, BlockBatch, FileEnd, Malformed, read_blocks
+from votesync_cli.verify.rule_result import EarlierBlockQuery, RuleResult, Violations
 from votesync_cli.verify.rules_copies import check_copies
 from votesync_cli.verify.rules_file import (
     RESTART_HINT,
@@ -49,14 +42,13 @@ from votesync_cli.verify.rules_sections import (
     withdraw_overlaps,
 )
 from votesync_cli.verify.rules_votes import VotesChecker
-from votesync_cli.verify.verdict import MAX_SHOWN, Counterexample, FileRepair, Place, Report, Status, Verdict, add_notes
+from votesync_cli.verify.verdict import MAX_SHOWN, CheckedFile, Counterexample, FileRepair, Place, Status, Verdict
 from votesync_cli.verify.vote_evidence import VoteIndex
 
 _BLOCK_LINES = 2
 _PLAIN_TEXT_HINT = "It has to be plain UTF-8, without a byte order mark, and with LF at the end of each line."
 
 # It waits for the journals if another process compares them with the file, and otherwise returns none.
-JournalsAhead = Callable[[], Sequence[NodeJournal]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +58,7 @@ class Evidence:
     histories: Histories | None = None
     votes: VoteIndex | None = None
     journals: Sequence[Path] = ()  # the nodes' data directories
-    notes: tuple[Note, ...] = ()  # for the report, about missing evidence
+    notes: tuple[str, ...] = ()  # for the report, about missing evidence
     copies: Mapping[int, Path] = field(default_factory=dict)  # by node, if each has its own copy of the file
     copy_sizes: Mapping[int, int] = field(default_factory=dict)  # by node, if only the first bytes of its file are the copy
     recorded_size: int | None = None  # the size of the file when the run was recorded
@@ -85,7 +77,7 @@ class Evidence:
     client_starts: ClientStarts = field(default_factory=ClientStarts)
     nodes_started_at: float = 0.0  # Unix time of their last start, if that is known
     restored_size: int = 0  # a backup vouches for these first bytes, whose histories and vote logs it does not have
-    write_obstacle: str = ""  # a clause, if votesync's own nodes exist and cannot write now
+    is_disk_full: bool = False  # so votesync's own nodes cannot finish a round
 
     @property
     def may_be_custom(self) -> bool:
@@ -111,19 +103,18 @@ def check(
     size: int | None = None,
     progress: Callable[[int], None] | None = None,
     observers: Sequence[Callable[[BlockBatch], None]] = (),
-    journals_ahead: JournalsAhead = tuple,
-) -> Report:
+) -> CheckedFile:
     """Check one file, or its first `size` bytes. `observers` get its blocks in the same pass.
 
     Raises: OSError if the file cannot be read.
     """
     with path.open("rb", buffering=0) as file:
-        return _Checker(path, file, evidence, journals_ahead).run(size, progress, observers)
+        return _Checker(path, file, evidence).run(size, progress, observers)
 
 
-def check_missing(path: Path, evidence: Evidence) -> Report:
+def check_missing(path: Path, evidence: Evidence) -> CheckedFile:
     """Check a file that does not exist, as if it were empty."""
-    evidence = replace(evidence, notes=(*evidence.notes, Note(f"{path} does not exist.")))
+    evidence = replace(evidence, notes=(*evidence.notes, f"{path} does not exist."))
     with tempfile.TemporaryFile(buffering=0) as file:
         return _Checker(path, file, evidence).run(0, None, ())
 
@@ -131,8 +122,7 @@ def check_missing(path: Path, evidence: Evidence) -> Report:
 class _Checker:
     """One check of an open file."""
 
-    def __init__(self, path: Path, file: BinaryIO, evidence: Evidence, journals_ahead: JournalsAhead = tuple) -> None:
-        self._journals_ahead = journals_ahead
+    def __init__(self, path: Path, file: BinaryIO, evidence: Evidence) -> None:
         self._path = path
         self._file = file
         self._evidence = evidence
@@ -148,7 +138,8 @@ class _Checker:
                 restored_size=evidence.restored_size,
             )
         self._votes = VotesChecker(evidence.votes, evidence.restored_size) if evidence.votes else None
-        self._notes = list(evidence.notes)
+        self._remarks: list[PagePart] = list(evidence.notes)
+        self._findings: list[Finding] = []
         self._allows_no_space = evidence.node_kind.is_hand_written or (evidence.is_bare and not evidence.histories)
         self._tally = ClientTally()
         self._has_mixed_blocks = False
@@ -157,7 +148,7 @@ class _Checker:
 
     def run(
         self, size: int | None, progress: Callable[[int], None] | None, observers: Sequence[Callable[[BlockBatch], None]]
-    ) -> Report:
+    ) -> CheckedFile:
         """Read the file and return the report."""
         started = time.monotonic()
         end = self._read_file(size, progress, observers)
@@ -174,11 +165,11 @@ class _Checker:
                 self._check_framing_after(end)
         self._explain_framing()
         self._explain_saved_form()
-        verdicts = self._make_verdicts(self._finish_rules(end, is_growing=extra_bytes > 0))
+        verdicts = self._make_verdicts(self._finish_rules(end, is_growing=extra_bytes > 0 or self._evidence.is_disk_full))
         if self._framing.has_zeros and self._evidence.journals and self._evidence.is_project:
             remedy = f"{format_command('up')} restores it from the journals"
-            self._notes.append(Note(f"The file contains zero bytes. If a power cut caused this, {remedy}."))
-        report = Report(
+            self._remarks.append(f"The file contains zero bytes. If a power cut caused this, {remedy}.")
+        return CheckedFile(
             file=str(self._path),
             size=end.size,
             blocks=self._framing.blocks,
@@ -186,6 +177,8 @@ class _Checker:
             sessions=self._sessions.session_count,
             seconds=time.monotonic() - started,
             verdicts=verdicts,
+            findings=tuple(self._findings),
+            remarks=(*self._remarks, *self._tally.describe_constant_times()),
             unchecked_bytes=unchecked_bytes,
             last_round=self._votes.last_round if self._votes else 0,
             repairs=self._list_repairs(end.size),
@@ -196,10 +189,9 @@ class _Checker:
             malformed="own" if self._has_own_format else self._classify_malformed_lines(),
             has_leading_separator=end.has_leading_separator,
         )
-        return add_notes(report, *self._notes, *self._tally.describe_constant_times())
 
     def _classify_malformed_lines(self) -> str:
-        """Return `Report.malformed`. The format of a file is the one that most of its messages have."""
+        """Return `CheckedFile.malformed`. The format of a file is the one that most of its messages have."""
         framing = self._framing
         if self._has_mixed_blocks:
             return "mixed"
@@ -265,7 +257,7 @@ class _Checker:
             if violations.first.places[0].line == mixed.places[0].line:
                 violations.first = mixed
             else:
-                self._notes.append(Note(f"{mixed.what}. {mixed.hint}", quote=mixed.quote.lines))
+                self._remarks += [f"{mixed.what}. {mixed.hint}", mixed.quote]
 
     def _explain_saved_form(self) -> None:
         """Say so if lines are malformed because of how the file was saved. Its messages may then all be there."""
@@ -297,7 +289,7 @@ class _Checker:
     def _finish_rules(self, end: FileEnd, *, is_growing: bool) -> list[RuleResult]:
         """Return the results of all rules for which there is evidence."""
         evidence = self._evidence
-        results = [self._framing.finish(), self._order.finish(self._framing, self._notes)]
+        results = [self._framing.finish(), self._order.finish(self._framing, self._remarks)]
         recorded_size = evidence.recorded_size or 0
         hint = (evidence.unfinished_hint or STOP_HINT) if evidence.may_be_custom else RESTART_HINT
         if evidence.may_be_custom and end.has_leading_separator:
@@ -326,7 +318,7 @@ class _Checker:
         return results
 
     def _finish_session_order(self, size: int) -> RuleResult:
-        """Return the result of `session-order`. For nodes of the user's, notes take the place of its remark."""
+        """Return the result of `session-order`. For nodes of the user's, findings take the place of its remark."""
         recorded: Collection[bytes] = ()
         if histories := self._histories:
             recorded = histories.recorded_sessions()
@@ -335,49 +327,48 @@ class _Checker:
             result = self._sessions.finish(Violations(), recorded)
         result = result._replace(has_compared_nothing=self._framing.blocks <= self._sessions.session_count)
         if new_counts := self._sessions.describe_new_counts(recorded):
-            self._notes.append(Note(new_counts))
-        note_count = len(self._notes)
+            self._remarks.append(new_counts)
         if self._evidence.may_be_custom:
             self._note_numbers(recorded, size)
-        return result._replace(remark="") if len(self._notes) > note_count else result
+        return result._replace(remark="") if self._findings else result
 
     def _note_numbers(self, recorded: Collection[bytes], size: int) -> None:
-        """Add notes on the repeated and the missing messages of the sessions that are not `recorded` in a history."""
+        """Add doubts on the repeated and the missing messages of the sessions that are not `recorded` in a history."""
         sessions = self._sessions
         missing = []
         names = sessions.unnumbered.union(sessions.new_counts).difference(recorded, [b""])
         if names and self._framing.blocks <= MAX_BLOCKS and self._file.seekable():
             messages = SentMessages(self._file, size, names, sessions.skipping, self._evidence.client_starts)
-            self._notes += messages.describe_repetitions()
+            self._findings += messages.find_repetitions()
             missing = messages.describe_missing()
             if messages.shares_counter and not missing:
                 return
         if self._framing.unread_messages:
             return
         if missing:
-            self._notes += missing
+            self._findings += map(suspect_loss, missing)
         elif skip := sessions.describe_skip(recorded):
             self._note_possible_loss(skip)
         elif not self._evidence.is_bare:  # that may be an excerpt, such as the one in the assignment
             self._note_possible_loss(sessions.describe_high_start(recorded, self._framing.blocks))
 
-    def _note_possible_loss(self, note: str) -> None:
-        """Add a note on messages that may be missing, unless it is empty."""
-        if note:
-            self._notes.append(Note(note, problem=MAY_BE_MISSING))
+    def _note_possible_loss(self, detail: str) -> None:
+        if detail:
+            self._findings.append(suspect_loss(detail))
 
     def _finish_rules_of_nodes(self) -> list[RuleResult]:
         """Return the results of `majority` and `one-writer`, as far as the nodes have logged votes or printed sections."""
         results = {result.rule: result for result in self._votes.finish()} if self._votes else {}
         if (printed := self._evidence.sections) is not None:
             since = round(self._evidence.nodes_started_at * 1e6) if self._has_own_format else None
-            by_sections, note = check_sections(
+            by_sections, remark = check_sections(
                 printed, self._framing, self._evidence.histories, is_mixed=self._has_mixed_blocks, since=since
             )
             if by_sections.findings.count and self._evidence.node_kind.has_assumed_roles:
-                by_sections, note = withdraw_overlaps(by_sections)
-            if note and (printed.sections or self._votes is None):  # nodes that log their votes need not print any
-                self._notes.insert(0, note)
+                by_sections, doubt = withdraw_overlaps(by_sections)
+                self._findings.append(doubt)
+            if remark and (printed.sections or self._votes is None):  # nodes that log their votes need not print any
+                self._remarks.insert(0, remark)
             results["one-writer"] = choose_result(results.get("one-writer"), by_sections)
         return list(results.values())
 
@@ -391,7 +382,7 @@ class _Checker:
         facts = KnownFile(
             checked_size, owners, is_final=not evidence.is_running, written=written, is_project=evidence.is_project
         )
-        return JournalChecker(self._file, evidence.journals, facts, self._journals_ahead())
+        return JournalChecker(self._file, evidence.journals, facts)
 
     def _make_verdicts(self, results: Sequence[RuleResult]) -> tuple[Verdict, ...]:
         """Return the verdicts in the order of `RULES`. A rule without a result is NOT CHECKED."""

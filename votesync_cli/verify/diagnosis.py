@@ -17,7 +17,6 @@ from typing import BinaryIO, NamedTuple
 
 from votesync_cli.advice import format_command, format_command_line, quote_word
 from votesync_cli.cluster.project.same_entry import is_same_entry
-from votesync_cli.notes import Note
 from votesync_cli.result import shorten_path
 from votesync_cli.verify import change_wording
 from votesync_cli.verify.changes import Cause, FileChange, count_differences, find_changes
@@ -26,7 +25,7 @@ from votesync_cli.verify.line_index import ComparedFiles, TooManyLinesError
 from votesync_cli.verify.next_step import format_next_step
 from votesync_cli.verify.normalize import decode_text
 from votesync_cli.verify.rules_journal import DecidedFile, JournalChecker, KnownFile
-from votesync_cli.verify.verdict import MAX_SHOWN, Diagnosis, Report, Status, add_notes, diagnose_violations
+from votesync_cli.verify.verdict import MAX_SHOWN, CheckedFile, Diagnosis, Status, diagnose_violations
 from votesync_cli.verify.wording import NEEDS_INTACT_FILE
 
 MAX_FILE_BYTES = 256 * 1024 * 1024  # the decided file is a temporary file, and takes as long to check as the other
@@ -55,7 +54,7 @@ class _Subject(NamedTuple):
     may_be_ahead: bool
 
 
-def diagnose(report: Report, path: Path, evidence: Evidence, *, can_restore: bool = False) -> Report:
+def diagnose(report: CheckedFile, path: Path, evidence: Evidence, *, can_restore: bool = False) -> CheckedFile:
     """Return the report on the file at `path` with the causes of its violations, as far as the journals prove them.
 
     With `can_restore`, the file is the one that the nodes write, and the report says how to get it back.
@@ -66,10 +65,10 @@ def diagnose(report: Report, path: Path, evidence: Evidence, *, can_restore: boo
         with tempfile.TemporaryDirectory(prefix="votesync-verify-") as directory:
             return _add_causes(report, path, evidence, Path(directory) / "decided.txt", can_restore=can_restore)
     except (OSError, TooManyLinesError) as error:  # the verdict stands without its causes, for example on a full disk
-        return add_notes(report, Note(f"The file could not be compared with the journals: {error}."))
+        return report.add_remarks(f"The file could not be compared with the journals: {error}.")
 
 
-def _add_causes(report: Report, path: Path, evidence: Evidence, decided_path: Path, *, can_restore: bool) -> Report:
+def _add_causes(report: CheckedFile, path: Path, evidence: Evidence, decided_path: Path, *, can_restore: bool) -> CheckedFile:
     """Write the decided file to `decided_path`, and return the report with the differences that explain its violations."""
     with _open_or_empty(path) as file, decided_path.open("w+b") as target:
         decided = JournalChecker(file, evidence.journals, KnownFile(report.size)).write_decided_file(target, MAX_FILE_BYTES)
@@ -94,7 +93,7 @@ def _add_causes(report: Report, path: Path, evidence: Evidence, decided_path: Pa
     return replace(report, verdicts=verdicts, diagnoses=tuple(finding.diagnosis for finding in found), advice=advice)
 
 
-def _do_differences_explain(report: Report, intact: Report, first: Diagnosis) -> bool:
+def _do_differences_explain(report: CheckedFile, intact: CheckedFile, first: Diagnosis) -> bool:
     """Return whether a file fails because it differs from the decided file, whose report is `intact`."""
     failed = {verdict.rule: verdict for verdict in report.failed}
     still_failed = {verdict.rule: verdict for verdict in intact.failed}
@@ -112,7 +111,7 @@ def _open_or_empty(path: Path) -> BinaryIO:
     return path.open("rb") if path.exists() else tempfile.TemporaryFile()
 
 
-def _diagnose_files(report: Report, path: Path, evidence: Evidence, decided: DecidedFile) -> list[_Finding]:
+def _diagnose_files(report: CheckedFile, path: Path, evidence: Evidence, decided: DecidedFile) -> list[_Finding]:
     """Return the changes in the checked file, and in the other nodes' copies if those have failed."""
     owners = [node for node, copy in evidence.copies.items() if is_same_entry(copy, path)]
     written = max((decided.synced_sizes.get(node, 0) for node in owners or decided.synced_sizes), default=0)

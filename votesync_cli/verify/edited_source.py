@@ -14,14 +14,13 @@ from typing import NamedTuple
 
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.cluster.project.node_source import LINE_FORM_FILE, SourceEdits
-from votesync_cli.notes import Note
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.diagnosis import MAX_FILE_BYTES, diagnose
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.reader import BlockBatch, read_blocks
 from votesync_cli.verify.rules_file import FREE_FORM, FramingChecker
 from votesync_cli.verify.rules_journal import JournalChecker, KnownFile
-from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict, add_notes
+from votesync_cli.verify.verdict import CheckedFile, Counterexample, Place, Status, Verdict
 from votesync_cli.verify.wording import NEEDS_KNOWN_FORM
 
 _MESSAGE_RULES = frozenset(name for name, rule in RULES.items() if rule.reads_messages)
@@ -35,7 +34,9 @@ class _OtherForm(NamedTuple):
     example: Place | None = None
 
 
-def explain_failure(report: Report, path: Path, evidence: Evidence, edits: SourceEdits, *, can_restore: bool = False) -> Report:
+def explain_failure(
+    report: CheckedFile, path: Path, evidence: Evidence, edits: SourceEdits, *, can_restore: bool = False
+) -> CheckedFile:
     """Return the report on the file at `path` with the causes of its failures, and without those that another form causes.
 
     For `can_restore`, see `diagnose`.
@@ -43,14 +44,14 @@ def explain_failure(report: Report, path: Path, evidence: Evidence, edits: Sourc
     corrected = _withdraw_form_failures(report, path, evidence, edits)
     if corrected is report:
         if report.failed and edits.files:
-            report = add_notes(report, Note(f"{edits.describe()} These rules are those of the unedited nodes."))
+            report = report.add_remarks(f"{edits.describe()} These rules are those of the unedited nodes.")
         return diagnose(report, path, evidence, can_restore=can_restore)
     if "agreement" not in _name_failed(corrected):
         return corrected
     return diagnose(corrected, path, replace(evidence, histories=None), can_restore=can_restore)
 
 
-def _withdraw_form_failures(report: Report, path: Path, evidence: Evidence, edits: SourceEdits) -> Report:
+def _withdraw_form_failures(report: CheckedFile, path: Path, evidence: Evidence, edits: SourceEdits) -> CheckedFile:
     """Return the report without the failures that only another form of the lines causes; `report` itself if they have none."""
     if not report.failed or not path.is_file() or not evidence.node_kind.is_built_in:
         return report
@@ -68,11 +69,10 @@ def _withdraw_form_failures(report: Report, path: Path, evidence: Evidence, edit
         verdicts["framing"] = _fail_framing(other_messages.example)
     effect = ", so their messages cannot be checked" if verdicts["no-loss"].needs == NEEDS_KNOWN_FORM else ""
     cause = edits.describe() if edits.files else "The journals have the same lines, so nodes with an edited source wrote them."
-    note = Note(f"The lines have another form{effect}. {cause}")
-    return add_notes(replace(report, verdicts=tuple(verdicts.values())), note)
+    return replace(report, verdicts=tuple(verdicts.values())).add_remarks(f"The lines have another form{effect}. {cause}")
 
 
-def _find_other_messages(report: Report, path: Path, evidence: Evidence, *, may_differ: bool) -> _OtherForm | None:
+def _find_other_messages(report: CheckedFile, path: Path, evidence: Evidence, *, may_differ: bool) -> _OtherForm | None:
     """Return what follows from it if the nodes write their messages in another form, and otherwise None.
 
     With `may_differ`, the source that renders the lines is not the installed one.
@@ -91,14 +91,14 @@ def _find_other_messages(report: Report, path: Path, evidence: Evidence, *, may_
     return None if _read_form(path).first_message else _judge_written_file(report, path, may_differ=True)
 
 
-def _write_decided_file(report: Report, path: Path, evidence: Evidence, target_path: Path) -> bool:
+def _write_decided_file(report: CheckedFile, path: Path, evidence: Evidence, target_path: Path) -> bool:
     """Write the file as the journals have it. Return whether they have any of it."""
     with path.open("rb") as file, target_path.open("w+b") as target:
         decided = JournalChecker(file, evidence.journals, KnownFile(report.size)).write_decided_file(target, MAX_FILE_BYTES)
     return decided is not None and decided.size > 0 and not decided.is_compacted  # or else it begins with bytes of `path`
 
 
-def _judge_written_file(report: Report, path: Path, *, may_differ: bool) -> _OtherForm | None:
+def _judge_written_file(report: CheckedFile, path: Path, *, may_differ: bool) -> _OtherForm | None:
     """Return what follows from it if a file that is as the nodes wrote it has messages of another form, and otherwise None."""
     failed = {verdict.rule: verdict for verdict in report.failed}
     rules = _MESSAGE_RULES.intersection(failed)
@@ -142,5 +142,5 @@ def _fail_framing(block: Place) -> Verdict:
     return Verdict("framing", Status.FAIL, "", violations=1, counterexample=Counterexample(what, (block,)))
 
 
-def _name_failed(report: Report) -> set[str]:
+def _name_failed(report: CheckedFile) -> set[str]:
     return {verdict.rule for verdict in report.failed}

@@ -6,16 +6,15 @@ its base checkpoint replace the deleted rounds.
 
 from __future__ import annotations
 
-import hashlib
 import os
 from array import array
-from collections.abc import MutableSequence, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
-from typing import BinaryIO, NamedTuple
+from typing import BinaryIO
 
 from node_runtime import platform
-from node_runtime.disk.checkpoint_files import BASE, CHECKPOINT, CheckpointFiles
+from node_runtime.disk.checkpoint_files import BASE, CHECKPOINT, CheckpointFile, CheckpointFiles
 from node_runtime.disk.data_dir import WATERMARK_NAME
 from node_runtime.disk.frames import (
     FRAME_HEADER_BYTES,
@@ -29,15 +28,13 @@ from node_runtime.disk.frames import (
 from node_runtime.disk.replay import JOURNAL_START, JournalEnd, JournalScan, list_segments, segment_name
 from node_runtime.disk.state_file import read_slot
 from node_runtime.disk.storage import OsStorage, open_file
-from node_runtime.errors import JournalError
-from node_runtime.protocol.checkpoint import Checkpoint, HashedRange
+from node_runtime.protocol.checkpoint import Checkpoint
 from node_runtime.protocol.layout import STATE_NAME
 from node_runtime.protocol.messages import DIGEST_SIZE, Round
 from node_runtime.protocol.round_codec import decode_round, digest_of, file_bytes_of, peek_index_and_term
 from votesync_cli.cluster.project.services import JOURNAL_DIR
 
 _PAYLOAD_LENGTH = slice(8, 12)  # its position in the head of a frame
-_READ_ATTEMPTS = 3  # a running node may delete old files while its journal is read
 
 
 class _ReadOnly(OsStorage):
@@ -59,38 +56,35 @@ class _KnownRound:
     end: int
 
 
-class StoredCheckpoint(NamedTuple):
-    """A checkpoint of a `round`. `spacing` is a hash of the rounds at which it and the earlier ones were taken."""
-
-    round: int
-    spacing: bytes
-    seal: bytes
-
-
-@dataclass(eq=False)
 class NodeJournal:
     """One node's journal: digest and end of each round from `first` on, and whether the file has the same bytes there.
 
     Its length is the index of its last round. It proves that its node had no later rounds only if it `is_complete`.
+    The bytes of each round are also written to `target`, at their offset. Rounds that the journal `known` has too are
+    read and hashed, but not decoded and compared with the file a second time.
     """
 
-    data_dir: Path
-    node: int = -1
-    damage: str = ""  # describes bytes that were corrupted after they were written
-    gap: str = ""  # describes a part that cannot be read for another reason
-    is_complete: bool = False
-    has_all_votes: bool = False  # it still has every round that a node with this id voted for
-    first_members: frozenset[int] = frozenset()
-    first: int = 1
-    base: list[HashedRange] | None = None  # if it is compacted: the hashes of the file up to round `first`
-    checkpoints: list[StoredCheckpoint] = field(default_factory=list)
-    digests: bytearray = field(default_factory=bytearray)
-    ends: MutableSequence[int] = field(default_factory=lambda: array("Q"))
-    matches_file: bytearray = field(default_factory=bytearray)  # for each round: 1 if the file has the same bytes
-    decided: int = 0
-    synced: int = 0
-    mismatch: dict[int, tuple[int, bytes]] = field(default_factory=dict)  # by index, for the first round that differs
-    voter_changes: dict[int, frozenset[int]] = field(default_factory=dict)  # by the index of their round
+    def __init__(self, file: int, data_dir: Path, target: BinaryIO | None = None, known: NodeJournal | None = None) -> None:
+        self._file = file
+        self._target = target
+        self._known = known
+        self.data_dir = data_dir
+        self.node = -1
+        self.damage = ""  # describes bytes that were corrupted after they were written
+        self.gap = ""  # describes a part that cannot be read for another reason
+        self.is_complete = False
+        self.has_all_votes = False  # it still has every round that a node with this id voted for
+        self.first_members: frozenset[int] = frozenset()
+        self.first = 1
+        self.base: Checkpoint | None = None
+        self.checkpoints: list[CheckpointFile] = []
+        self.digests = bytearray()
+        self.ends = array("Q")
+        self.matches_file = bytearray()  # for each round: 1 if the file has the same bytes
+        self.decided = 0
+        self.synced = 0
+        self._mismatch: dict[int, tuple[int, bytes]] = {}  # by index, for the first round that differs from the file
+        self._voters: dict[int, frozenset[int]] = {}  # by the index of the round that changed them
 
     def __len__(self) -> int:
         return self.first - 1 + len(self.matches_file)
@@ -99,37 +93,6 @@ class NodeJournal:
     def owner(self) -> str:
         """The name of the journal's node, for messages."""
         return f"node {self.node}" if self.node >= 0 else self.data_dir.name
-
-    def digest(self, index: int) -> bytes:
-        """Return the digest of a round, or empty bytes if the journal does not have it."""
-        start = (index - self.first) * DIGEST_SIZE
-        return bytes(self.digests[start : start + DIGEST_SIZE]) if start >= 0 else b""
-
-    def end(self, index: int) -> int:
-        """Return the offset at which a round ends in the file, or 0 for a round before `first`."""
-        return self.ends[index - self.first] if index >= self.first else 0
-
-    def voters(self, index: int) -> frozenset[int]:
-        """Return the voters of a round. The set is empty if they are the initial members, which no round lists."""
-        last_change = max((change for change in self.voter_changes if change <= index), default=0)
-        return self.voter_changes.get(last_change, frozenset())
-
-    def first_difference(self, index: int) -> tuple[int, bytes]:
-        """Return the offset at which the file first differs from a round, and the expected line if it is known."""
-        return self.mismatch.get(index, (self.end(index - 1), b""))
-
-
-class JournalReader(NodeJournal):
-    """Reads a journal, and compares it with the open `file`. The bytes of each round are also written to `target`.
-
-    Rounds that the journal `known` has too are read and hashed, but not decoded and compared with the file a second time.
-    """
-
-    def __init__(self, file: int, data_dir: Path, target: BinaryIO | None = None, known: NodeJournal | None = None) -> None:
-        super().__init__(data_dir)
-        self._file = file
-        self._target = target
-        self._known = known
 
     def read(self) -> None:
         """Read as much as can be read.
@@ -177,9 +140,7 @@ class JournalReader(NodeJournal):
 
     def _read_checkpoints(self, files: CheckpointFiles, scan: JournalScan[Round | _KnownRound]) -> None:
         files.load(scan.can_resume)
-        for file in files.files.values():
-            rounds = array("Q", [span.last for span in file.checkpoint.hashed_ranges()])
-            self.checkpoints.append(StoredCheckpoint(file.round.index, hashlib.sha256(rounds).digest(), file.seal))
+        self.checkpoints = list(files.files.values())
         if files.base is not None:
             self._start_at(files.base.checkpoint)
         for kind in (BASE, CHECKPOINT):
@@ -188,9 +149,9 @@ class JournalReader(NodeJournal):
                     self.damage = self.damage or f"the checkpoint {files.path(index, kind)} is unreadable"
 
     def _start_at(self, base: Checkpoint) -> None:
-        self.base = list(base.hashed_ranges())
+        self.base = base
         self.first = self.decided = self.synced = base.round.index
-        self.voter_changes = {change.index: _voters_of(change) for change in base.changes}
+        self._voters = {change.index: _voters_of(change) for change in base.changes}
         self._add(base.round)
 
     def _decode(self, encoded: bytes) -> Round | _KnownRound:
@@ -199,7 +160,7 @@ class JournalReader(NodeJournal):
         if known is not None:
             index, term = peek_index_and_term(encoded)
             digest = digest_of(encoded)
-            if digest == known.digest(index) and known.matches_file[index - known.first] and index not in known.voter_changes:
+            if digest == known.digest(index) and known.matches_file[index - known.first] and index not in known._voters:
                 return _KnownRound(index, term, digest, known.end(index))
         return decode_round(encoded)
 
@@ -222,16 +183,16 @@ class JournalReader(NodeJournal):
         data = file_bytes_of(round_)
         actual = platform.read_at(self._file, len(data), round_.offset) if data else b""
         fits = data.startswith(actual)
-        if not fits and not self.mismatch:
+        if not fits and not self._mismatch:
             difference = next(index for index, byte in enumerate(actual) if byte != data[index])
             line_start = data.rfind(b"\n", 0, difference) + 1
             expected_line = data[line_start:].partition(b"\n")[0]
-            self.mismatch[round_.index] = (round_.offset + difference, expected_line)
+            self._mismatch[round_.index] = (round_.offset + difference, expected_line)
         if self._target is not None:
             self._target.seek(round_.offset)
             self._target.write(data)
         if round_.members:
-            self.voter_changes[round_.index] = _voters_of(round_)
+            self._voters[round_.index] = _voters_of(round_)
         return fits
 
     def _truncate(self, after: int) -> None:
@@ -240,41 +201,26 @@ class JournalReader(NodeJournal):
         del self.digests[count * DIGEST_SIZE :]
         del self.ends[count:]
         del self.matches_file[count:]
-        self.mismatch = {index: mismatch for index, mismatch in self.mismatch.items() if index <= after}
-        self.voter_changes = {index: voters for index, voters in self.voter_changes.items() if index <= after}
+        self._mismatch = {index: mismatch for index, mismatch in self._mismatch.items() if index <= after}
+        self._voters = {index: voters for index, voters in self._voters.items() if index <= after}
 
+    def digest(self, index: int) -> bytes:
+        """Return the digest of a round, or empty bytes if the journal does not have it."""
+        start = (index - self.first) * DIGEST_SIZE
+        return bytes(self.digests[start : start + DIGEST_SIZE]) if start >= 0 else b""
 
-def read_journal(file: int, data_dir: Path, target: BinaryIO | None = None, known: NodeJournal | None = None) -> NodeJournal:
-    """Read a journal as `JournalReader` does. If that fails, the result has no rounds, and its `gap` is the reason."""
-    for _ in range(_READ_ATTEMPTS):
-        journal = JournalReader(file, data_dir, target, known)
-        try:
-            journal.read()
-        except (JournalError, OSError) as error:
-            reason = str(error)
-        else:
-            return journal
-    return NodeJournal(data_dir, gap=reason)
+    def end(self, index: int) -> int:
+        """Return the offset at which a round ends in the file, or 0 for a round before `first`."""
+        return self.ends[index - self.first] if index >= self.first else 0
 
+    def voters(self, index: int) -> frozenset[int]:
+        """Return the voters of a round. The set is empty if they are the initial members, which no round lists."""
+        last_change = max((change for change in self._voters if change <= index), default=0)
+        return self._voters.get(last_change, frozenset())
 
-def read_journals(file: int, data_dirs: Sequence[Path]) -> list[NodeJournal]:
-    """Read the journals of all nodes, and compare them with an open file."""
-    journals: list[NodeJournal] = []
-    for data_dir in data_dirs:
-        fullest = max(journals, key=lambda journal: len(journal.ends), default=None)
-        journals.append(read_journal(file, data_dir, known=fullest))
-    return journals
-
-
-def read_journals_of(path: Path, inode: int, data_dirs: Sequence[Path]) -> list[NodeJournal]:
-    """Like `read_journals`, for a process that has not opened the file. Raises: OSError.
-
-    Return none if the path does not lead to that file in this process, as `/dev/stdin` and `/dev/fd/7` do not.
-    """
-    if not path.exists() or path.stat().st_ino != inode:
-        return []
-    with path.open("rb", buffering=0) as file:
-        return read_journals(file.fileno(), data_dirs)
+    def first_difference(self, index: int) -> tuple[int, bytes]:
+        """Return the offset at which the file first differs from a round, and the expected line if it is known."""
+        return self._mismatch.get(index, (self.end(index - 1), b""))
 
 
 def _voters_of(round_: Round) -> frozenset[int]:

@@ -12,15 +12,14 @@ from itertools import chain, pairwise
 from typing import BinaryIO
 
 from node_runtime.protocol.formatting import format_list
-from votesync_cli.notes import Note
 from votesync_cli.result import plural
 from votesync_cli.verify.client_starts import ClientStarts
-from votesync_cli.verify.findings import join_names, locate_block, parse_number, printable_text
+from votesync_cli.verify.finding import Code, Finding, Findings, on_messages
+from votesync_cli.verify.quoting import join_names, locate_block, parse_number, printable_text
 from votesync_cli.verify.reader import CHUNK_SIZE, BlockBatch, IndexedBlock, Malformed, read_blocks
 from votesync_cli.verify.verdict import MAX_SHOWN, Counterexample, Place
 
 MAX_BLOCKS = 100_000  # the messages of a larger file are not kept in memory
-MAY_BE_MISSING = "messages may be missing"
 _MAX_QUOTED_LINES = 10
 _MICROSECOND_DIGITS = 16  # of a Unix time
 _SECOND_DIGITS = 10
@@ -48,8 +47,8 @@ class ClientTally:
         self.messages.update(filter(None, batch.sessions))
         self._times.update(zip(batch.sessions, batch.times, strict=True))
 
-    def describe_constant_times(self) -> Iterator[Note]:
-        """Yield a note if a client has given all its messages the same time."""
+    def describe_constant_times(self) -> Iterator[str]:
+        """Yield a remark if a client has given all its messages the same time."""
         time_counts = Counter(name for name, _ in self._times)
         names = []
         for name, time in self._times:
@@ -59,7 +58,7 @@ class ClientTally:
         if names:
             first, *others = map(printable_text, sorted(names))
             also = f", as with {plural(len(others), 'other client')}" if others else ""
-            yield Note(f"All messages of client {first} have the same time{also}. Take a new time for each.")
+            yield f"All messages of client {first} have the same time{also}. Take a new time for each."
 
 
 def find_mixed_blocks(file: BinaryIO, lone_headers: Iterable[Malformed]) -> Counterexample | None:
@@ -161,8 +160,8 @@ class SentMessages:
         self._counts = {line: _Counts(by_start[line], names, counting) for line in sorted(by_start)}
         self.shares_counter = any(counts.shares_counter for counts in self._counts.values())
 
-    def describe_missing(self) -> list[Note]:
-        """Return a note for each of the last runs of the clients in which numbers are missing."""
+    def describe_missing(self) -> list[str]:
+        """Return sentences on each of the last runs of the clients in which numbers are missing."""
         notes = []
         for line, counts in self._counts.items():
             if counts.missing:
@@ -170,19 +169,19 @@ class SentMessages:
                 notes.append(_describe_missing(subject, counts.missing))
         return notes[-MAX_SHOWN:]
 
-    def describe_repetitions(self) -> Iterator[Note]:
-        """Yield a note if a block repeats the client, the time and the text of an earlier one."""
+    def find_repetitions(self) -> Findings:
+        """Yield a doubt if a block repeats the client, the time and the text of an earlier one."""
         pairs = [pair for name in self._names for pair in self._find_repetitions(name)]
         if pairs:
             name, first, second = min(pairs, key=lambda pair: pair[2].line)
             lines = f"lines {first.line} and {second.line}"
             more = f" (the first of {len(pairs):,} repetitions)" if pairs[1:] else ""
-            yield Note(
+            detail = (
                 f"A message of client {printable_text(name)} is in the file twice, at {lines}{more}."
-                " If it was sent once, that breaks no-duplicate, which only a history can prove.",
-                quote=Counterexample("", (first, second)).quote.lines,
-                problem="a message is in the file twice",
+                " If it was sent once, that breaks no-duplicate, which only a history can prove."
             )
+            quote = Counterexample("", (first, second)).quote
+            yield on_messages(Code.POSSIBLE_LOSS, "a message is in the file twice", quote.lines, detail)
 
     def _find_repetitions(self, name: bytes) -> Iterator[tuple[bytes, Place, Place]]:
         """Yield both places of each repetition. Only a count or a time in microseconds tells one message from the next."""
@@ -210,15 +209,19 @@ def _count_missing(missing: Mapping[bytes, Sequence[range]]) -> int:
     return sum(gap.stop - gap.start for gaps in missing.values() for gap in gaps)
 
 
-def _describe_missing(subject: str, missing: Mapping[bytes, Sequence[range]]) -> Note:
-    """Return the note on the numbers that the file or a part of it lacks, which are given by client."""
+def _describe_missing(subject: str, missing: Mapping[bytes, Sequence[range]]) -> str:
+    """Return sentences on the numbers that the file or a part of it lacks, which are given by client."""
     count = _count_missing(missing)
     clauses = []
     for name, gaps in missing.items():
         numbers = [str(gap.start) if gap.start == gap[-1] else f"{gap.start} to {gap[-1]}" for gap in gaps]
         clauses.append(f"client {printable_text(name)} ({join_names(numbers, 8)})")
-    return Note(
+    return (
         f"{subject} lacks {plural(count, 'message')} of {join_names(clauses, 5)}."
-        " If the clients count their messages, that breaks no-loss, which only a history can prove.",
-        problem=MAY_BE_MISSING,
+        " If the clients count their messages, that breaks no-loss, which only a history can prove."
     )
+
+
+def suspect_loss(detail: str) -> Finding:
+    """Return the doubt for a sign of missing messages. A client need not count by one, so `--messages` can remove it."""
+    return on_messages(Code.POSSIBLE_LOSS, "messages may be missing", detail=detail, needs_count=True)

@@ -6,9 +6,9 @@ Such a cluster is a service: it has no end, and it goes on while a minority of i
 from __future__ import annotations
 
 from votesync_cli.result import plural
-from votesync_cli.verify.answers import Code, Finding, Question
+from votesync_cli.verify.finding import Code, Finding, Findings, Question, on_messages, on_run
+from votesync_cli.verify.message_count import check_count
 from votesync_cli.verify.promises import RULES
-from votesync_cli.verify.questions import Findings, check_expected_count, check_writers, on_messages, on_run
 from votesync_cli.verify.run_facts import FileFacts, RunFacts
 
 # The rules that would show a lost or a repeated message, the strongest first, and what each compares the file with.
@@ -26,18 +26,18 @@ def check_own_nodes(facts: RunFacts) -> Findings:
         yield on_run(Code.PASSED, f"the nodes recovered from {plural(chaos.tested, chaos.noun)} under load")
     else:
         yield on_run(Code.PASSED, "nothing has crashed")
-    yield from check_expected_count(facts, has_ended=not facts.state.running_clients and not chaos)
+    yield from check_count(facts, has_ended=not (facts.state.running_clients or facts.state.write_obstacle or chaos))
     yield _check_messages(file, is_restored=facts.is_restored)
     for rule in file.failed_rules:
         if rule not in file.broken_rules:  # these nodes have one format, and end each round
-            yield Finding.of(Question.FORMAT if rule == "framing" else Question.MESSAGES, Code.BROKEN_RULE, RULES[rule].failure)
+            yield Finding(Question.FORMAT if rule == "framing" else Question.MESSAGES, Code.BROKEN_RULE, RULES[rule].failure)
     for question, rule in _RULE_OF_QUESTION.items():
         if question is Question.WRITERS and chaos and chaos.delays_writes:
-            yield from check_writers(facts)
-        elif rule in file.passed_rules:
-            yield Finding.of(question, Code.PASSED, RULES[rule].checks)
+            continue  # the test has its own finding
+        if rule in file.passed_rules:
+            yield Finding(question, Code.PASSED, RULES[rule].checks + (facts.name_limit() if rule == "framing" else ""))
         elif rule in file.unchecked_rules:
-            yield Finding.of(question, Code.NO_EVIDENCE, f"the evidence does not cover the whole file for {rule}")
+            yield Finding(question, Code.NO_EVIDENCE, f"the evidence does not cover the whole file for {rule}")
 
 
 def _check_messages(file: FileFacts, *, is_restored: bool) -> Finding:

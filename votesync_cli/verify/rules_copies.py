@@ -11,7 +11,8 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import BinaryIO
 
-from votesync_cli.verify.findings import RuleResult, Violations, join_names, locate_offset
+from votesync_cli.verify.quoting import join_names, locate_offset
+from votesync_cli.verify.rule_result import RuleResult, Violations
 from votesync_cli.verify.verdict import Coverage
 
 _CHUNK = 1024 * 1024

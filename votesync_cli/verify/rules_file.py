@@ -13,18 +13,11 @@ from operator import eq, le, lt, ne, not_
 from typing import Any, Literal
 
 from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.notes import Note
-from votesync_cli.result import plural
+from votesync_cli.result import PagePart, plural
 from votesync_cli.verify.client_starts import ClientStarts
-from votesync_cli.verify.findings import (
-    RuleResult,
-    Violations,
-    describe_missing_histories,
-    locate_block,
-    parse_number,
-    printable_text,
-)
+from votesync_cli.verify.quoting import locate_block, parse_number, printable_text
 from votesync_cli.verify.reader import CRLF_LINE, LONE_HEADER, UNKNOWN_LINE, BlockBatch, FileEnd, IndexedBlock, Malformed
+from votesync_cli.verify.rule_result import RuleResult, Violations, describe_missing_histories
 from votesync_cli.verify.verdict import Coverage, Place
 from votesync_cli.verify.wording import NEEDS_ALL_TIMES, NEEDS_BLOCK, NEEDS_ONE_TIME, capitalize
 
@@ -205,8 +198,8 @@ class RoundOrderChecker:
         what = f"line {below.line} comes after line {above.line} in the same round, but has a smaller {field}"
         (self._doubts if is_by_node else self.findings).add(what, above, below)
 
-    def finish(self, file: FramingChecker, notes: list[Note]) -> RuleResult:
-        """Return the result of `order`. If that depends on an unknown author, add the first such pair to the `notes`."""
+    def finish(self, file: FramingChecker, remarks: list[PagePart]) -> RuleResult:
+        """Return the result of `order`. If that depends on an unknown author, add the first such pair to the `remarks`."""
         total = self._compared + self._skipped
         if self._compared and self._author != "built-in":
             unchecked = partial(RuleResult, "order", findings=Violations(), coverage=Coverage(0, total, "message"))
@@ -214,7 +207,7 @@ class RoundOrderChecker:
                 return unchecked("no round ends with a separator", needs="a separator, without which there are no rounds")
             if self._doubts.count and not self.findings.count:
                 doubt = self._doubts.first
-                notes.append(Note(f"{capitalize(doubt.what)}. {_WHOLE_PARTS_HINT}", quote=doubt.quote.lines))
+                remarks += [f"{capitalize(doubt.what)}. {_WHOLE_PARTS_HINT}", doubt.quote]
                 return unchecked("only the whole parts of the times are sorted", needs="the project or the run of the file")
             if len(file.separator_forms) > 1 and not self.findings.count:
                 return unchecked("some lines only resemble a separator, and may end no round", needs="separators of one form")

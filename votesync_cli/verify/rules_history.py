@@ -13,18 +13,11 @@ from operator import le
 from typing import NamedTuple
 
 from votesync_cli.result import plural
-from votesync_cli.verify.findings import (
-    EarlierBlockQuery,
-    RuleResult,
-    Violations,
-    describe_missing_histories,
-    join_names,
-    locate_block,
-    printable_text,
-)
 from votesync_cli.verify.history import NEVER, NO_CLOCK, Histories, MessageContent, Proof, SessionHistory
 from votesync_cli.verify.matching import UNSEEN, Match, MatchKind, SessionMatcher
+from votesync_cli.verify.quoting import join_names, locate_block, printable_text
 from votesync_cli.verify.reader import BlockBatch
+from votesync_cli.verify.rule_result import EarlierBlockQuery, RuleResult, Violations, describe_missing_histories
 from votesync_cli.verify.verdict import Coverage, Place
 from votesync_cli.verify.wording import NEEDS_KNOWN_FORM
 

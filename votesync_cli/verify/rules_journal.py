@@ -1,7 +1,7 @@
 """`agreement`: all nodes have the same decided rounds, and the file matches them.
 
-Journals are read after the file was measured: everything in it is decided, so a majority of journals has it by then. A journal
-that differs from the file proves a violation. One that lacks a round proves nothing, unless those of all voters are complete.
+Journals are read after the file: everything in the file is decided, so a majority of journals has it by then. A journal that
+differs from the file proves a violation. One that lacks a round proves nothing, unless the journals of all voters are complete.
 """
 
 from __future__ import annotations
@@ -14,15 +14,18 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
-from node_runtime.protocol.checkpoint import HashedRange
+from node_runtime.errors import JournalError
+from node_runtime.protocol.checkpoint import Checkpoint
 from votesync_cli.advice import format_command, quote_word
 from votesync_cli.cluster.project.services import JOURNAL_DIR
 from votesync_cli.result import plural
-from votesync_cli.verify.findings import RuleResult, Violations, count_lines, join_names, locate_offset, printable_text
-from votesync_cli.verify.journal_evidence import NodeJournal, read_journal, read_journals
+from votesync_cli.verify.journal_evidence import NodeJournal
+from votesync_cli.verify.quoting import count_lines, join_names, locate_offset, printable_text
+from votesync_cli.verify.rule_result import RuleResult, Violations
 from votesync_cli.verify.verdict import Coverage, Place
 
 _CHUNK = 1024 * 1024
+_READ_ATTEMPTS = 3  # a running node may delete old files while its journal is read
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,19 +50,29 @@ class DecidedFile(NamedTuple):
 
 
 class JournalChecker:
-    """Compares the journals of all nodes (their data directories) with one another and with the file.
+    """Compares the journals of all nodes (their data directories) with one another and with the file."""
 
-    `read_ahead` has these journals, if they were already read and compared with this file.
-    """
-
-    def __init__(
-        self, file: BinaryIO, directories: Sequence[Path], facts: KnownFile, read_ahead: Sequence[NodeJournal] = ()
-    ) -> None:
+    def __init__(self, file: BinaryIO, directories: Sequence[Path], facts: KnownFile) -> None:
         self._file = file
         self._facts = facts
         self._findings = Violations()
-        self._all_journals = read_ahead or read_journals(file.fileno(), directories)
+        self._all_journals: list[NodeJournal] = []
+        for directory in directories:
+            fullest = max(self._all_journals, key=lambda journal: len(journal.ends), default=None)
+            self._all_journals.append(self._read(directory, known=fullest))
         self.journals = [journal for journal in self._all_journals if journal.node >= 0]  # those that can be read
+
+    def _read(self, directory: Path, target: BinaryIO | None = None, known: NodeJournal | None = None) -> NodeJournal:
+        for _ in range(_READ_ATTEMPTS):
+            journal = NodeJournal(self._file.fileno(), directory, target, known)
+            try:
+                journal.read()
+            except (JournalError, OSError) as error:
+                journal = NodeJournal(self._file.fileno(), directory)
+                journal.gap = str(error)
+            else:
+                break
+        return journal
 
     @property
     def synced_sizes(self) -> dict[int, int]:
@@ -90,10 +103,10 @@ class JournalChecker:
         if size > max_size:
             return None
         self._file.seek(0)
-        base_end = 0 if source.base is None else source.end(source.first)
+        base_end = source.base.round.end if source.base else 0
         for offset in range(0, base_end, _CHUNK):
             target.write(self._file.read(min(_CHUNK, base_end - offset)))
-        again = read_journal(self._file.fileno(), source.data_dir, target)
+        again = self._read(source.data_dir, target)
         if again.digest(last) != source.digest(last) or again.first != source.first:
             return None  # a running node has compacted its journal in the meantime
         target.truncate(size)
@@ -169,19 +182,20 @@ class JournalChecker:
 
     def _compare_checkpoints(self, journals: Sequence[NodeJournal]) -> None:
         """Check that checkpoints of the same round are identical, unless the nodes use different checkpoint intervals."""
-        first_seen: dict[bytes, tuple[int, bytes]] = {}
+        first_seen: dict[tuple[int, ...], tuple[int, bytes]] = {}
         for journal in journals:
-            for checkpoint in journal.checkpoints:
-                node, seal = first_seen.setdefault(checkpoint.spacing, (journal.node, checkpoint.seal))
-                if seal != checkpoint.seal:
+            for file in journal.checkpoints:
+                rounds = tuple(span.last for span in file.checkpoint.hashed_ranges())
+                node, seal = first_seen.setdefault(rounds, (journal.node, file.seal))
+                if seal != file.seal:
                     self._findings.add(
-                        f"nodes {node} and {journal.node} have different checkpoints of round {checkpoint.round}"
+                        f"nodes {node} and {journal.node} have different checkpoints of round {file.round.index}"
                     )
 
-    def _compare_hashes(self, node: int, base: Sequence[HashedRange], size: int) -> None:
+    def _compare_hashes(self, node: int, base: Checkpoint, size: int) -> None:
         """Compare the first `size` bytes of the file with the hashes in the checkpoint of a compacted journal."""
         self._file.seek(0)
-        for span in base:
+        for span in base.hashed_ranges():
             content = hashlib.sha256()
             for offset in range(span.start, span.end, _CHUNK):
                 content.update(self._file.read(min(_CHUNK, span.end - offset)))

@@ -8,7 +8,6 @@ from datetime import datetime
 from math import inf
 
 from votesync_cli.cluster.project.node_names import NodeNames
-from votesync_cli.notes import Note
 from votesync_cli.result import plural
 from votesync_cli.sections.markers import parse_unix_time
 from votesync_cli.sections.reader import (
@@ -16,26 +15,26 @@ from votesync_cli.sections.reader import (
     Overlap,
     PrintedSections,
     describe_ambiguous_marker,
-    explain_unusable_sections,
     find_overlaps,
 )
-from votesync_cli.verify.findings import RuleResult, Violations, parse_number, printable_text
+from votesync_cli.verify.finding import Code, Finding, on_writers
 from votesync_cli.verify.history import Histories
+from votesync_cli.verify.quoting import parse_number, printable_text
+from votesync_cli.verify.rule_result import RuleResult, Violations
 from votesync_cli.verify.rules_file import FramingChecker
 from votesync_cli.verify.verdict import Coverage, Place
 
-MAY_OVERLAP = "two nodes may have had the permission at once"  # a `Note.problem`
 _OVERLAP_HINT = "A node may print ENTER only after it has got the permission, and has to print LEAVE before it passes that on."
 
 
 def check_sections(
     printed: PrintedSections, file: FramingChecker, histories: Histories | None, *, is_mixed: bool, since: float | None = None
-) -> tuple[RuleResult, Note | None]:
-    """Return the result of `one-writer` for a file that has been read, and a note if it is no failure.
+) -> tuple[RuleResult, str]:
+    """Return the result of `one-writer` for a file that has been read, and a remark, which may be empty.
 
     Nodes keep their logs when a file is deleted, so only the overlaps since this file began are violations.
     A section does not say what was written in it. Each one counts for one message, so that lost output never gives a PASS.
-    If the file `is_mixed`, its own lines show that two writes overlapped, and the note says what the sections add to that.
+    If the file `is_mixed`, its own lines show that two writes overlapped, and the remark says what the sections add to that.
     For a file whose format cannot show when it began, `since` says from when overlaps count, in Unix microseconds.
     """
     total = len(printed.sections)
@@ -58,26 +57,23 @@ def check_sections(
     detail = plural(total, "critical section") if total else ""
     result = RuleResult("one-writer", detail, findings, coverage, "an ENTER and a LEAVE line for each message")
     if findings.count:
-        return result, None
+        return result, ""
     if not obstacle and printed.ignored and total < file.blocks:  # the missing sections may be among them
         obstacle = describe_ambiguous_marker(printed.ignored[0], printed.names)
-    if is_mixed and obstacle:
-        return result, Note(f"The file shows that writes overlapped. `one-writer` checks only what is printed: {obstacle}.")
+    if is_mixed and (obstacle or not total):
+        reason = obstacle or "there are no ENTER and LEAVE lines"
+        return result, f"The file shows that writes overlapped. `one-writer` checks only what is printed: {reason}."
     if is_mixed:
         sentence = f"The writes overlapped, but none of the {plural(total, 'printed critical section')} did."
-        return result, Note(f"{sentence} Check that each node writes, and flushes the file, between its ENTER and its LEAVE.")
+        return result, f"{sentence} Check that each node writes, and flushes the file, between its ENTER and its LEAVE."
     if obstacle:
-        prints_nothing = obstacle == explain_unusable_sections((), lines=())
-        sentence = f"Mutual exclusion was not checked: {obstacle}."
-        return result, Note(sentence, is_in_outcome=prints_nothing, lacks_exclusion_check=True)
+        return result, f"The ENTER and LEAVE lines were not checked: {obstacle}."
     sentence = f"No two nodes were in the critical section at once ({plural(total, 'section')})."
-    if coverage.is_complete:
-        return result, Note(sentence, repeats_table=True)
-    return result, Note(f"{sentence} That covers only {coverage}.")
+    return result, "" if coverage.is_complete or not total else f"{sentence} That covers only {coverage}."
 
 
-def withdraw_overlaps(result: RuleResult) -> tuple[RuleResult, Note]:
-    """Return a failed result as one that is not checked, and a note on its overlaps.
+def withdraw_overlaps(result: RuleResult) -> tuple[RuleResult, Finding]:
+    """Return a failed result as one that is not checked, and a doubt for its overlaps.
 
     Nothing says that nodes without PEERS print LEAVE before they pass the permission on, so their overlap proves nothing.
     """
@@ -85,13 +81,13 @@ def withdraw_overlaps(result: RuleResult) -> tuple[RuleResult, Note]:
         f"By the ENTER and LEAVE lines, {result.findings.first.what}. Either both had the permission, or a node prints LEAVE"
         " only after it has passed the permission on. An overlap fails `one-writer` only if the nodes have ID and PEERS."
     )
-    note = Note(sentence, problem=MAY_OVERLAP)
+    doubt = on_writers(Code.POSSIBLE_TWO_WRITERS, "two nodes may have had the permission at once", detail=sentence)
     coverage = replace(result.coverage, checked=0)
-    return result._replace(findings=Violations(), coverage=coverage, needs="ENTER and LEAVE lines without an overlap"), note
+    return result._replace(findings=Violations(), coverage=coverage, needs="ENTER and LEAVE lines without an overlap"), doubt
 
 
 def describe_extra_sections(printed: PrintedSections, file: FramingChecker) -> str:
-    """Return a note if the nodes have finished more sections than the file has messages. It proves no violation."""
+    """Return sentences if the nodes have finished more sections than the file has messages. It proves no violation."""
     count = sum(section.has_left for section in printed.sections)
     if count <= file.blocks or file.findings.count:  # malformed lines may be the other messages
         return ""

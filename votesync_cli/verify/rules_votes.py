@@ -9,8 +9,9 @@ from functools import cached_property
 from typing import Any
 
 from votesync_cli.result import plural
-from votesync_cli.verify.findings import RuleResult, Violations, join_names
+from votesync_cli.verify.quoting import join_names
 from votesync_cli.verify.reader import BlockBatch
+from votesync_cli.verify.rule_result import RuleResult, Violations
 from votesync_cli.verify.rules_writers import check_writers
 from votesync_cli.verify.verdict import Coverage, Place
 from votesync_cli.verify.vote_evidence import LoggedBallot, VoteIndex, Voters, nodes_in_bit_set

@@ -24,7 +24,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
 
 from votesync_cli.result import plural
-from votesync_cli.verify.findings import RuleResult, Violations
+from votesync_cli.verify.rule_result import RuleResult, Violations
 from votesync_cli.verify.verdict import Coverage, Place
 from votesync_cli.verify.vote_evidence import LoggedGrant, VoteIndex, WrittenTurns
 

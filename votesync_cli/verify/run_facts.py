@@ -1,22 +1,18 @@
-"""The facts about a run, from which `questions` and `own_nodes` derive their findings."""
+"""All that one check knows of a run: its stored facts and its present state."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Literal, NamedTuple
+from typing import NamedTuple
 
 from votesync_cli.result import plural
-from votesync_cli.verify.answers import Finding, TurnCount
+from votesync_cli.verify.finding import Finding, Question
 from votesync_cli.verify.promises import RULES
-from votesync_cli.verify.rules_sections import MAY_OVERLAP
-from votesync_cli.verify.verdict import Report, Status, Verdict
+from votesync_cli.verify.stored_facts import ChaosFacts, FileState, TurnCount
+from votesync_cli.verify.verdict import CheckedFile, Status
 from votesync_cli.verify.wording import NEEDS_ON_BLOCKS
 
-# What the nodes and their clients did after the last fault.
-Ending = Literal["writing", "writing without rounds", "finished", "stalled", "crashed"]
-STILL_WRITING: tuple[Ending, ...] = ("writing", "writing without rounds")  # a longer test would have seen more writes
-
-# The values of `Report.malformed` that no format explains, each as a broken rule.
+# The values of `CheckedFile.malformed` that no format explains, each as a broken rule.
 _DAMAGE = {
     "mixed": {"one-writer": "the lines of two messages are mixed in the file"},
     "broken": {"framing": "a message in the file is broken, or missing from its place"},
@@ -34,7 +30,7 @@ class FileFacts(NamedTuple):
     broken_rules: Mapping[str, str]  # by rule, without differences in the format and without an open round
     has_open_round: bool  # any run leaves one if it stops within a round
     is_partly_checked: bool  # the nodes went on writing
-    problems: Sequence[str]  # signs that messages are missing or repeated, which no rule can prove
+    signs: Sequence[Finding]  # of mistakes that no rule can prove
     untested_order: str  # why the file does not show that the nodes sort a round
     is_lossless: bool  # histories prove it
     has_uneven_numbers: bool
@@ -47,13 +43,18 @@ class FileFacts(NamedTuple):
     is_numbered: bool = False  # each client has several messages, with consecutive numbers
     first_number: int = 0  # the highest one with which a client begins
     has_extra_text: bool = False  # between the messages, which may be a part of the format or of an overwritten message
-    writer_problems: Sequence[str] = ()  # signs of two writers
     has_checked_writers: bool = False  # by the votes or the critical sections that the nodes have printed
     passed_rules: Sequence[str] = ()
     failed_rules: Sequence[str] = ()
     partly_checked_rules: Mapping[str, str] = {}  # what each of them covers, such as "20 of 30 messages"
     unchecked_rules: Sequence[str] = ()  # including those that are partly checked
     is_binary: bool = False  # it `has_own_format`, and a number of lines would mean nothing to the user
+    is_gone: bool = False  # the run lacks its file, although the nodes may have written one
+
+    @property
+    def may_have_gaps(self) -> bool:
+        """Whether there is a sign that messages are missing or repeated."""
+        return any(sign.question is Question.MESSAGES for sign in self.signs)
 
     @property
     def content(self) -> str:
@@ -78,13 +79,12 @@ class IdleNode(NamedTuple):
 
 
 class RunState(NamedTuple):
-    """How the services stand. They are given by name."""
+    """How the services stand now. They are given by name."""
 
     finished_clients: Sequence[str] = ()
     running_clients: Sequence[str] = ()
     stopped_clients: Sequence[str] = ()  # ended by a signal
-    crashed: Sequence[str] = ()
-    problems: Sequence[str] = ()  # a clause for each kind of failure of a service
+    has_crash: bool = False
     unanswered: int = 0  # messages of this run
     stalled_seconds: float = 0.0  # for how long the file has not grown, if that is a long time
     is_past: bool = False  # this is the state in which the run was recorded
@@ -94,77 +94,50 @@ class RunState(NamedTuple):
     idle_nodes: Sequence[IdleNode] = ()
     may_write: bool = False  # the user's nodes run, and the file has changed in the last seconds
     written_at: float = 0.0  # the Unix time of the last write by anybody, if there are `idle_nodes`
-    restart_errors: Sequence[str] = ()  # a clause for each error of nodes that their `restart` policy has started again
     write_obstacle: str = ""  # a clause, if votesync's own nodes exist and cannot write now
 
 
-class ChaosFacts(NamedTuple):
-    """What `chaos` has done and seen. A fault is `tested` if the file grew after its end."""
-
-    ending: Ending
-    noun: str = "pause"  # or "fault" or "delay"
-    tested: int = 0
-    untested: int = 0
-    last_write: float = 0.0  # seconds into the run
-    clients: int = 0
-    known_clients: int = 0  # see `list_known_clients`
-    written: int = 0  # messages since it began
-    written_by_client: Sequence[int] = ()  # empty if that is not known
-    minimum: int = 0  # of those for each client; 0 if the load is not judged by the file
-    lagging_clients: Sequence[str] = ()  # as the file names them; see `list_lagging_clients`
-    crashes: Sequence[str] = ()  # a clause for each node that has ended by itself
-    failures: Sequence[str] = ()  # a clause for each way in which the nodes have not recovered
-    doubts: Sequence[str] = ()  # why the test proves too little, whatever the file has
-    has_histories: bool = False
-    has_repeated_clients: bool = False
-    has_clients: bool = False
-    stops_clients: bool = False
-    # The rest is about `--kinds slow`.
-    required_delays: int = 0  # that a verdict needs
-    tested_writes: int = 0
-    two_writers: str = ""  # a clause, if two nodes came to write at once, or one has lost the update of another
-    proven_writers: str = ""  # the same, if both had printed that they had the permission
-    gaps: Sequence[str] = ()  # what was not tested, and why; writes come first, with a remedy if one is known
-    crash_excuse: str = ""  # a clause, if the test itself may have caused the crashes
-    objections: Sequence[Finding] = ()  # why the writers get no "yes", although no mistake is proven
-    delays_writes: bool = False  # it was a run of that kind
-    tested_writers: int = 0  # the nodes that made the `tested_writes`; 0 if they were not counted
-    writes_by_node: Mapping[str, int] = {}  # by service; the writes that were seen
-    turns: TurnCount = TurnCount()
-    last_write_by_node: Mapping[str, float] = {}  # by service, in Unix time; empty unless every write was seen
-    has_awaited_download: bool = False  # no write was tested, and the nodes ran while an image for the test was pulled
-    is_traced: bool = False  # each read and write was seen; otherwise, a lease has shown who opened the file
-    lease_note: str = ""  # sentences, if the user's nodes were not traced to the end
-    is_lost_update: bool = False  # that is what `two_writers` says
-    has_started_nodes: bool = False
-    last_steps: Sequence[tuple[str, str]] = ()  # of the `two_writers`: the time and the node, and what it did
-
-
 class RunFacts(NamedTuple):
-    """All that is known of a run."""
+    """The `file` and the `state` as they are now, what the run has stored, and what the user asks."""
 
     file: FileFacts
     state: RunState
-    chaos: ChaosFacts | None = None  # if this check is part of that test
-    untested_code: str = ""  # a sentence, if the current code of the user's nodes has written none of the file
-    expected_messages: int | None = None  # or lines or turns, in a file of the user's own format
-    has_failed_start: bool = False  # that is why the code is untested
-    observations: Sequence[Finding] = ()  # what an earlier `chaos` has seen in this run, and no later check can see
+    service_findings: Sequence[Finding] = ()  # on those that have failed, now or earlier
+    file_states: Sequence[FileState] = ()  # with the present one
+    tests: Sequence[ChaosFacts] = ()
+    last_test: ChaosFacts | None = None  # unless services were started since
+    chaos: ChaosFacts | None = None  # the same, if it has ended the run, so that only it knows how the run stood
+    is_test: bool = False  # this check is the end of that test
     turns: TurnCount = TurnCount()
-    is_built_in: bool = False
+    earlier_count: int = 0  # the messages or lines that the file had when the run began
+    is_appended: bool = False  # see `FileState`
+    expected_messages: int = 0  # see `message_count`
+    untested_code: str = ""  # a sentence, if the current code of the user's nodes has written none of the file
+    has_failed_start: bool = False  # that is why the code is untested
+    may_be_custom: bool = True
     is_only_text: bool = False  # the file belongs to no project and no run
     is_strict: bool = False
     may_be_stale: bool = False  # the file is a copy that could not be brought up to date
     is_restored: bool = False  # a backup vouches for the beginning of the file
     is_repaired: bool = False  # the file was changed in this run, and the nodes have repaired it
 
+    def name_limit(self) -> str:
+        """Return the end of a sentence on how little a check of a file outside a project has covered."""
+        if self.is_strict or not self.is_only_text:
+            return ""
+        has_evidence = any(RULES[rule].needs for rule in (*self.file.passed_rules, *self.file.partly_checked_rules))
+        return f", but only {'the text and the evidence that you have named were' if has_evidence else 'the text was'} checked"
 
-def summarize_file(report: Report) -> FileFacts:
+    def blame(self, finding: Finding) -> Finding:
+        """Return a proven failure of the program, unless the last test may be its cause."""
+        return self.last_test.blame(finding) if self.last_test else finding
+
+
+def summarize_file(report: CheckedFile) -> FileFacts:
     """Return what a report says about the file."""
     unchecked = {verdict.rule: verdict for verdict in report.unchecked}
     passed = {verdict.rule for verdict in report.verdicts if verdict.status is Status.PASS}
     has_uneven_numbers = "session-order" in unchecked and bool(unchecked["session-order"].remark)
-    problems = dict.fromkeys(note.problem for note in report.findings if note.problem and not note.is_about_run)
     # A first round has one message of each client. A file with more, and without a separator, has no rounds at all.
     lacks_separators = not report.rounds and report.blocks > report.sessions
     is_unread = report.malformed in ("unread", "own")
@@ -176,9 +149,9 @@ def summarize_file(report: Report) -> FileFacts:
         senders=report.sessions,
         by_client=report.messages_by_client,
         broken_rules=_list_broken_rules(report),
-        has_open_round=any(map(is_open_round, report.failed)) and do_separators_end_rounds,
+        has_open_round=any(each.is_open_round for each in report.failed) and do_separators_end_rounds,
         is_partly_checked=bool(report.unchecked_bytes or ("complete" in unchecked and report.blocks)),
-        problems=[problem for problem in problems if problem != MAY_OVERLAP],
+        signs=report.findings,
         untested_order=_explain_untested_order(report),
         is_lossless="no-loss" in passed,
         has_uneven_numbers=has_uneven_numbers,
@@ -190,7 +163,6 @@ def summarize_file(report: Report) -> FileFacts:
         is_numbered="session-order" in passed and report.blocks > report.sessions,
         first_number=report.first_number,
         has_extra_text=report.malformed == "extra",
-        writer_problems=[problem for problem in problems if problem == MAY_OVERLAP],
         has_checked_writers="one-writer" in passed,
         passed_rules=sorted(passed),
         failed_rules=[verdict.rule for verdict in report.failed],
@@ -199,27 +171,22 @@ def summarize_file(report: Report) -> FileFacts:
     )
 
 
-def _list_broken_rules(report: Report) -> dict[str, str]:
+def _list_broken_rules(report: CheckedFile) -> dict[str, str]:
     """Return a clause for each rule that the nodes have broken, whatever their format is."""
-    failed = [each for each in report.failed if each.rule != "framing" and not is_open_round(each)]
+    failed = [each for each in report.failed if each.rule != "framing" and not each.is_open_round]
     clauses = {each.rule: RULES[each.rule].failure if each.rule in RULES else each.detail for each in failed}
     return clauses | _DAMAGE.get(report.malformed, {})
 
 
-def _list_format_differences(report: Report, *, lacks_separators: bool) -> Iterator[str]:
+def _list_format_differences(report: CheckedFile, *, lacks_separators: bool) -> Iterator[str]:
     for verdict in report.failed:
         if verdict.rule == "framing" and verdict.counterexample and report.malformed not in _DAMAGE:
             yield verdict.counterexample.what
-    if lacks_separators and any(map(is_open_round, report.failed)):
+    if lacks_separators and any(each.is_open_round for each in report.failed):
         yield "no line of 56 # ends a round"
 
 
-def is_open_round(verdict: Verdict) -> bool:
-    """Return whether a verdict is the failure of a file that ends within a round."""
-    return verdict.rule == "complete" and bool(verdict.counterexample and verdict.counterexample.places)
-
-
-def _explain_untested_order(report: Report) -> str:
+def _explain_untested_order(report: CheckedFile) -> str:
     """Return why the file does not show that the nodes sort a round; "" if it does."""
     order = next((verdict for verdict in report.verdicts if verdict.rule == "order"), None)
     if report.malformed in ("unread", "own"):

@@ -21,13 +21,13 @@ from votesync_cli.result import CommandResult, Table
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import parse_event, read_histories
 from votesync_cli.verify.promises import RULES
-from votesync_cli.verify.verdict import Report, Status
+from votesync_cli.verify.verdict import CheckedFile, Status
 from votesync_cli.verify.vote_evidence import VoteIndex
 
 MAX_COPY_BYTES = 32 * 1024 * 1024  # only this many bytes of a file are copied and damaged
 Data = TypeVar("Data")
 Location = TypeVar("Location")
-Check = Callable[..., Report]
+Check = Callable[..., CheckedFile]
 
 _BLOCK = rb"(Container (\d+) \nMensagem: client (\S+) time: (\d+) - message: .*\n)"
 # Two neighbouring blocks. Groups 1 to 4 are the first block, its node, session and time; groups 5 to 8 those of the second.
@@ -247,7 +247,7 @@ def trial_table(file: str, trials: Sequence[DamageTrial]) -> CommandResult:
     return CommandResult((table, "", sentence), rows, exit_code)
 
 
-def self_test(path: Path, evidence: Evidence, size: int | None = None, check: Check = check) -> CommandResult | Report:
+def self_test(path: Path, evidence: Evidence, size: int | None = None, check: Check = check) -> CommandResult | CheckedFile:
     """Try every damage on copies of the first `size` bytes of a file (None: all); if they are invalid, return their report.
 
     If the file is larger than `MAX_COPY_BYTES`, only its beginning is used, and without the evidence, which is about all of it.
@@ -265,11 +265,11 @@ def self_test(path: Path, evidence: Evidence, size: int | None = None, check: Ch
         copy = Path(directory) / path.name
         copy.write_bytes(data)
         baseline = check(copy, evidence)
-        if baseline.exit_code:
+        if baseline.failed or not baseline.size:
             original = check(path, evidence, size)
             evidence = replace(evidence, journals=())  # those of a running cluster are ahead of the copy
             baseline = check(copy, evidence)
-            if original.exit_code or baseline.exit_code:
+            if original.failed or baseline.failed or not baseline.size:
                 return original
         passing_rules = frozenset(verdict.rule for verdict in baseline.verdicts if verdict.status is Status.PASS)
         copies = evidence.copies
@@ -343,7 +343,7 @@ def _try_copies(check: Check, nodes: Iterable[int], data: bytes, copy: Path, pas
     return _make_trial(_COPY_DAMAGE, check(copy, Evidence(copies=copies)), passing_rules)
 
 
-def _make_trial(damage: TrialDamage[Any, Any], report: Report, passing_rules: frozenset[str]) -> DamageTrial:
+def _make_trial(damage: TrialDamage[Any, Any], report: CheckedFile, passing_rules: frozenset[str]) -> DamageTrial:
     breaks = damage.breaks
     counterexample = next((verdict.counterexample for verdict in report.failed if verdict.rule in breaks), None)
     line = 0

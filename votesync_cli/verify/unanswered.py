@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from votesync_cli.notes import UnansweredMessage
+from votesync_cli.unanswered_message import UnansweredMessage
 from votesync_cli.verify.history import NEVER, Histories, SessionHistory
 from votesync_cli.verify.reader import BlockBatch
 

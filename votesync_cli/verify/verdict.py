@@ -1,23 +1,28 @@
-"""The checker's results: a verdict for each rule, the first counterexample, and the report."""
+"""The verdict on each rule, and the `Report` that collects them with the result of the run, as text and as JSON."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, fields, replace
 from datetime import datetime
 from enum import StrEnum
-from typing import Any
+from typing import Any, Self
 
 from votesync_cli.jsonlines import pick_attributes
-from votesync_cli.notes import Note, list_separate_lines
-from votesync_cli.result import PagePart, Quote, plural
-from votesync_cli.verify.answers import Code, Finding, Question, build_answer_table
-from votesync_cli.verify.conclusion import NEEDS_FORMAT, Conclusion, Result, decide, show_idle_nodes
-from votesync_cli.verify.summary import describe_report
-from votesync_cli.verify.wording import RuleRow, capitalize, describe_failure, describe_success
+from votesync_cli.result import PagePart, Quote, Table, plural
+from votesync_cli.verify.decision import Conclusion, Result, build_answer_table, show_idle_nodes
+from votesync_cli.verify.finding import Code, Finding
+from votesync_cli.verify.promises import RULES
+from votesync_cli.verify.wording import NEEDS_INTACT_FILE, capitalize, count_unanswered
 
 MAX_SHOWN = 3  # causes, and repairs
+MAX_NAMED_RULES = 3  # if more rules have no evidence, they are counted instead of named
+_COLUMNS = ("rule", "verdict", "detail")
+_DETAIL_WIDTH = 52  # what the other columns leave of 80
+# After any other reason, the hints on why nothing is written would be a false lead.
+_PAUSES = (Code.HANG, Code.POSSIBLE_HANG, Code.DONE_OR_HANGS, Code.MISSING_MESSAGES, Code.STOPPED, Code.OLD_CODE)
 
 
 class Status(StrEnum):
@@ -180,6 +185,11 @@ class Verdict:
         row = {"rule": self.rule, "status": str(self.status), "detail": self.detail}
         return row | {name: value for name, value in optional.items() if value}
 
+    @property
+    def is_open_round(self) -> bool:
+        """Whether it is the failure of a file that ends within a round."""
+        return self.rule == "complete" and bool(self.counterexample and self.counterexample.places)
+
 
 @dataclass(frozen=True, slots=True)
 class Diagnosis:
@@ -206,100 +216,32 @@ class FileRepair:
 
 
 @dataclass(frozen=True, slots=True)
-class Report:
-    """The result of one `verify`.
-
-    Attributes:
-        file: The name of the checked file.
-        size: How many bytes were checked.
-        blocks: How many messages these bytes hold.
-        rounds: How many rounds they hold.
-        sessions: How many sessions have written these messages.
-        seconds: How long the check took.
-        verdicts: The verdict on each rule.
-        findings: What the check has found besides the verdicts. None of it breaks a rule.
-        unchecked_bytes: How many bytes follow the first `size` bytes of a recorded file. They are newer than its evidence.
-        repairs: The repairs of the file that nodes have logged.
-        diagnoses: The causes of a failure that the journals prove.
-        advice: How to get the decided file back after a failure.
-        last_round: The number that the nodes gave the last of the `rounds`; 0 if it is not known.
-        unanswered: How many messages of this run have no answer. They break no rule, but the run has not finished.
-        failed_clients: How many clients have exited with an error.
-        whole_lines: How many lines the checked bytes have, without an unfinished message at their end.
-        caveat: That nodes have written none of the file since they were started, and how to test them; otherwise empty.
-        older_lines: A sentence if a part of the file is from an earlier start of the user's nodes, or may be.
-        may_be_stale: Whether the file is a copy that could not be brought up to date from the hosts of a swarm.
-        message_counts: How many messages each client of the user's nodes has in the file; empty for a large file.
-        failed_start: A sentence if the user's current code could not be started. The text then shows no rules.
-        client_names: The clients of `message_counts`.
-        malformed: What the lines that break `framing` show besides another format: "mixed" messages of two writers,
-            "broken" messages, "unread" ones, or "extra" text between whole ones. It is "own" for a declared file in a
-            format of the user's, which breaks no rule. Otherwise it is empty.
-        first_number: The highest number with which a client begins to count its messages.
-        has_leading_separator: Whether a separator precedes the first message.
-        may_be_custom: Whether nodes of the user's may have written the file. The text then shows the answers, not the rules.
-        is_only_text: Whether the file belongs to no project and no run. The text then shows the rules all the same.
-        decision: The `conclusion`, once the state of the run is known.
-    """
+class CheckedFile:
+    """The first `size` bytes of a `file`, with their `blocks` (messages), `rounds` and `sessions`, and each rule's verdict."""
 
     file: str
     size: int
     blocks: int
     rounds: int
     sessions: int
-    seconds: float
+    seconds: float  # that the check took
     verdicts: tuple[Verdict, ...]
-    findings: tuple[Note, ...] = ()
-    unchecked_bytes: int = 0
+    findings: tuple[Finding, ...] = ()  # signs of a mistake that no rule can prove
+    remarks: tuple[PagePart, ...] = ()  # about the file and the evidence; no result depends on them
+    unchecked_bytes: int = 0  # that follow in a recorded file, and are newer than its evidence
     repairs: tuple[FileRepair, ...] = ()
-    diagnoses: tuple[Diagnosis, ...] = ()
-    advice: str = ""
-    last_round: int = 0
-    unanswered: int = 0
-    failed_clients: int = 0
-    whole_lines: int = 0
-    caveat: str = ""
-    older_lines: str = ""
-    may_be_stale: bool = False
-    message_counts: tuple[int, ...] = ()
-    failed_start: str = ""
+    diagnoses: tuple[Diagnosis, ...] = ()  # the causes of a failure that the journals prove
+    advice: str = ""  # how to get the decided file back after a failure
+    last_round: int = 0  # the number that the nodes gave the last of the `rounds`; 0 if it is not known
+    unanswered: int = 0  # messages of this run
+    whole_lines: int = 0  # without an unfinished message at the end
+    message_counts: tuple[int, ...] = ()  # of each of the `client_names`; only for the user's nodes, and a small file
     client_names: tuple[str, ...] = ()
+    # What the lines that break `framing` show besides another format: "mixed" messages of two writers, "broken" messages,
+    # "unread" ones, or "extra" text between whole ones. It is "own" for a declared file in a format of the user's.
     malformed: str = ""
-    first_number: int = 0
+    first_number: int = 0  # the highest one with which a client begins to count its messages
     has_leading_separator: bool = False
-    may_be_custom: bool = False
-    is_only_text: bool = False
-    decision: Conclusion | None = field(default=None, compare=False)
-
-    @property
-    def conclusion(self) -> Conclusion:
-        """The result, its reason, the five answers and the next step. Without a `decision`, it covers only the rules."""
-        if self.decision is not None:
-            return self.decision
-        clause = describe_report(self, "the file")
-        findings = [Finding.of_broken_rule(verdict.rule, clause) for verdict in self.failed]
-        findings.append(Finding.of(Question.FORMAT, Code.PASSED if self.size else Code.EMPTY_FILE, clause))
-        return decide(findings, NEEDS_FORMAT)._replace(next_step=self.advice)
-
-    @property
-    def verdict(self) -> str:
-        """PASS, FAIL or INCONCLUSIVE."""
-        return self.conclusion.result.value
-
-    @property
-    def exit_code(self) -> int:
-        """0 for PASS, 1 for FAIL and 3 for INCONCLUSIVE."""
-        return self.conclusion.result.exit_code
-
-    @property
-    def notes(self) -> tuple[str, ...]:
-        """The sentences of the `findings` about the file and the evidence."""
-        return tuple(note.sentence for note in self.findings if not note.is_about_run)
-
-    @property
-    def stall(self) -> tuple[str, ...]:
-        """The sentences of the `findings` about unanswered messages, and about the nodes and clients that have failed."""
-        return tuple(note.sentence for note in self.findings if note.is_about_run)
 
     @property
     def failed(self) -> tuple[Verdict, ...]:
@@ -324,20 +266,8 @@ class Report:
 
     @property
     def sentence(self) -> str:
-        """Which rules the file passes or violates, in one sentence that names it. `conclusion` has the result of the run."""
+        """Which rules the file passes or violates, in one sentence that names it."""
         return f"{describe_report(self, self.file)}."
-
-    @property
-    def details(self) -> tuple[PagePart, ...]:
-        """The text before the result: the rules or the answers, why they fail, the repairs and the notes."""
-        if self.failed_start:
-            return ()
-        return tuple(_describe_users_run(self) if self.may_be_custom and not self.is_only_text else _describe_rules(self))
-
-    @property
-    def page(self) -> tuple[PagePart, ...]:
-        """The text output. Its last lines are the result, its reason and the next step."""
-        return *self.details, *self.conclusion.page
 
     @property
     def causes(self) -> tuple[Diagnosis, ...]:
@@ -345,6 +275,80 @@ class Report:
         # Without any separator, the whole file is one round. That it is not sorted then follows from the other failures.
         failed = sorted(self.failed, key=lambda verdict: verdict.rule == "order" and not self.rounds)
         return self.diagnoses or diagnose_violations(failed)
+
+    @property
+    def notes(self) -> tuple[str, ...]:
+        """The sentences about the file and the evidence."""
+        remarks = (part for part in self.remarks if isinstance(part, str))
+        return *remarks, *(finding.detail for finding in self.findings)
+
+    def add_remarks(self, *remarks: PagePart) -> Self:
+        """Return a copy with these remarks after its own."""
+        return replace(self, remarks=(*self.remarks, *remarks))
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Report(CheckedFile):
+    """The result of one `verify`.
+
+    Attributes:
+        file: The name of the checked file.
+        size: How many bytes were checked.
+        blocks: How many messages these bytes hold.
+        rounds: How many rounds they hold.
+        verdicts: The verdict on each rule.
+        conclusion: The result, its reason, the five answers and the next step.
+        run_remarks: What is shown about unanswered messages, and about services that have ended.
+        pause_remarks: What is shown about why the user's nodes write nothing.
+        failed_clients: How many clients have crashed.
+        caveat: A sentence, if votesync's own nodes have written none of the file since they were started.
+        older_lines: A sentence, if a part of the file is from an earlier start of the user's nodes, or may be.
+        may_be_stale: Whether the file is a copy that could not be brought up to date from the hosts of a swarm.
+        may_be_custom: Whether nodes of the user's may have written the file. The text then shows the answers.
+        is_only_text: Whether the file belongs to no project and no run. The text then shows the rules all the same.
+    """
+
+    conclusion: Conclusion
+    run_remarks: tuple[PagePart, ...] = ()
+    pause_remarks: tuple[PagePart, ...] = ()
+    failed_clients: int = 0
+    caveat: str = ""
+    older_lines: str = ""
+    may_be_stale: bool = False
+    may_be_custom: bool = False
+    is_only_text: bool = False
+
+    @classmethod
+    def of(cls, checked: CheckedFile, conclusion: Conclusion) -> Report:
+        """Return the report on a `checked` file with this `conclusion`."""
+        return cls(*(getattr(checked, field.name) for field in fields(CheckedFile)), conclusion=conclusion)
+
+    @property
+    def verdict(self) -> str:
+        """PASS, FAIL or INCONCLUSIVE."""
+        return self.conclusion.result.value
+
+    @property
+    def exit_code(self) -> int:
+        """0 for PASS, 1 for FAIL and 3 for INCONCLUSIVE."""
+        return self.conclusion.result.exit_code
+
+    @property
+    def stall(self) -> tuple[str, ...]:
+        """The sentences about how the services and their messages stand."""
+        return tuple(part for part in (*self.run_remarks, *_select_pause(self)) if isinstance(part, str))
+
+    @property
+    def details(self) -> tuple[PagePart, ...]:
+        """The text before the result: the rules or the answers, why they fail, the repairs and the remarks."""
+        if self.conclusion.reason is Code.FAILED_START:
+            return ()
+        return tuple(_describe_users_run(self) if self.may_be_custom and not self.is_only_text else _describe_rules(self))
+
+    @property
+    def page(self) -> tuple[PagePart, ...]:
+        """The text output. Its last lines are the result, its reason and the next step."""
+        return *self.details, *self.conclusion.page
 
     def counterexamples(self, *, votes: bool = True) -> Iterator[PagePart]:
         """Yield the first violation of each failed rule and the lines that show it, after an empty line.
@@ -380,105 +384,6 @@ class Report:
         }
 
 
-def _list_fields_of_users_nodes(report: Report) -> dict[str, Any]:
-    return {
-        "messages_by_client": report.messages_by_client,
-        "nothing_compared": [verdict.rule for verdict in report.verdicts if verdict.has_compared_nothing],
-        "older_lines": report.older_lines,
-    }
-
-
-def _describe_rules(report: Report) -> Iterator[PagePart]:
-    """Yield what is shown of a run of votesync's own nodes, or of a file alone: the rules, the repairs and the notes."""
-    stall = (*report.stall, *_show_services(report.findings))
-    if report.is_empty:
-        yield from stall
-        return
-    rows = [_make_row(verdict) for verdict in report.verdicts]
-    yield from (*describe_failure(rows), *_describe_causes(report)) if report.failed else describe_success(rows)
-    yield from _describe_repairs(report)
-    yield from _describe_notes(report.findings)
-    yield from stall
-    yield from filter(None, (report.caveat, report.sentence))
-
-
-def _describe_users_run(report: Report) -> Iterator[PagePart]:
-    """Yield what is shown of a run of the user's nodes: the broken rules with their lines, the notes, and the answers."""
-    conclusion = report.conclusion
-    details: list[PagePart] = []
-    if report.failed:
-        details += [report.sentence, *_describe_causes(report)]
-    elif conclusion.result is not Result.FAIL:
-        details += [f"{capitalize(verdict.remark)}." for verdict in report.verdicts if verdict.remark]
-    details += _describe_findings(report)
-    details += show_finding_lines(conclusion)
-    details += filter(None, [report.older_lines])
-    yield from details
-    if details and details[-1]:
-        yield ""
-    yield from show_answers(report, with_nodes=not any(note.stalled_seconds for note in report.findings))
-
-
-def show_finding_lines(conclusion: Conclusion) -> Iterator[PagePart]:
-    """Yield the last steps of the two nodes of a finding of the slow test."""
-    for finding in conclusion.findings:
-        if finding.lines:
-            yield from ("The last steps of the two nodes were:", Quote(finding.lines))
-
-
-def show_answers(report: Report, *, with_nodes: bool = True) -> tuple[PagePart, ...]:
-    """Return the idle nodes and the five answers; nothing for votesync's own nodes, or if the reason says all."""
-    conclusion = report.conclusion
-    if not report.may_be_custom or conclusion.reason is Code.OLD_CODE or report.failed_start:
-        return ()
-    nodes = show_idle_nodes(conclusion.idle_nodes if with_nodes else ())
-    return *nodes, build_answer_table(conclusion.answers, conclusion.findings), ""
-
-
-def drop_false_leads(report: Report) -> list[Note]:
-    """Return the notes, without the hints on a stall if a broken rule or an error has to be fixed first."""
-    notes = list(report.findings)
-    has_mistake = any(finding.code is Code.BROKEN_RULE for finding in report.conclusion.findings)
-    if has_mistake or any(note.is_about_run and note.problem and note.separate_quote for note in notes):
-        notes = [replace(note, table=None, quote=note.separate_quote) for note in notes]
-        notes = [note for note in notes if not note.explains_pause or note.stalled_seconds or note.quote]
-    return notes
-
-
-def _describe_findings(report: Report) -> Iterator[PagePart]:
-    """Yield the notes that add to the answers."""
-    notes = [note for note in drop_false_leads(report) if not note.is_in_outcome]
-    yield from _describe_repairs(report)
-    if not report.is_empty:
-        yield from _describe_notes(notes)
-    yield from (note.sentence for note in notes if note.is_about_run)
-    yield from _show_services(notes)
-
-
-def add_notes(report: Report, *notes: Note) -> Report:
-    """Return the report with these notes after its own."""
-    return replace(report, findings=(*report.findings, *notes))
-
-
-def _describe_notes(notes: Iterable[Note]) -> Iterator[PagePart]:
-    """Yield the notes about the file and the evidence, each with its lines."""
-    for note in notes:
-        if not note.is_about_run and not note.repeats_table:
-            yield note.sentence
-            if note.quote:
-                yield Quote(note.quote)
-
-
-def _show_services(notes: Sequence[Note]) -> Iterator[PagePart]:
-    """Yield the table of a stalled run, and the printed lines that are not in it."""
-    for table in filter(None, (note.table for note in notes)):
-        yield table.rows
-        if table.legend:
-            yield table.legend
-    if lines := list_separate_lines(notes):
-        yield Quote(lines)
-
-
 def diagnose_violations(failed: Iterable[Verdict]) -> tuple[Diagnosis, ...]:
     """Return the first violation of each rule, without raw evidence. Skip one that is in the lines of another."""
     diagnoses = []
@@ -499,18 +404,128 @@ def diagnose_violations(failed: Iterable[Verdict]) -> tuple[Diagnosis, ...]:
     return tuple(diagnoses)
 
 
-def _make_row(verdict: Verdict) -> RuleRow:
-    part = str(verdict.coverage) if verdict.is_partly_checked else ""
-    return RuleRow(
-        verdict.rule,
-        str(verdict.status),
-        verdict.summary,
-        verdict.needs,
-        part,
-        verdict.damaged,
-        verdict.remark,
-        verdict.found_by,
-    )
+def describe_report(report: CheckedFile, file: str) -> str:
+    """Return a clause about `file`, of which this is the report."""
+    if report.malformed == "own" and not report.failed:
+        return f"{file} has {plural(report.whole_lines, 'line')} in a format of your own, so the order is not tested"
+    text = _sum_up_rules(report, file)
+    return f"{text}; {count_unanswered(report.unanswered)}" if report.unanswered else text
+
+
+def _sum_up_rules(report: CheckedFile, file: str) -> str:
+    counts = f"{plural(report.blocks, 'message')} in {plural(report.rounds, 'round')}"
+    if report.last_round > report.rounds:
+        counts += ", not counting empty rounds"
+    if report.failed:
+        return f"{_name_failed_rules(report.failed, file)} ({counts})"
+    if report.unchecked_bytes:
+        start = f"The first {report.whole_lines:,} lines of {file} pass {_describe_passed(report)} ({counts})"
+        return f"{start}; the evidence does not cover the lines after them"
+    if report.size == 0:
+        return f"{file} is empty, so there is nothing to check"
+    return f"{file} passes {_describe_passed(report)} ({counts})"
+
+
+def _name_failed_rules(failed: Sequence[Verdict], file: str) -> str:
+    names = ", ".join(verdict.rule for verdict in failed)
+    if all(verdict.damaged for verdict in failed):
+        damaged = " and ".join(verdict.damaged for verdict in failed)
+        return f"Damage in {damaged} violates {names}; nothing is wrong with {file} itself"
+    if not any(verdict.rule in RULES for verdict in failed):  # `grade` adds rows for promises that the file cannot show
+        return f"The nodes break {plural(len(failed), 'promise')}: {names}"
+    return f"{file} violates {names}"
+
+
+def _describe_passed(report: CheckedFile) -> str:
+    """Return how many rules pass, followed by those that were checked in part or not at all."""
+    rules = report.verdicts
+    unchecked = report.unchecked
+    if not unchecked:
+        return plural(len(rules), "rule")
+    by_coverage = defaultdict[str, list[str]](list)
+    without_evidence = []
+    for verdict in unchecked:
+        if verdict.is_partly_checked:
+            by_coverage[str(verdict.coverage)].append(verdict.rule)
+        else:
+            without_evidence.append(verdict.rule)
+    parts = [f"{len(rules) - len(unchecked)} of {plural(len(rules), 'rule')}"]
+    parts += [f"{', '.join(names)} checked for only {coverage}" for coverage, names in by_coverage.items()]
+    if len(without_evidence) > MAX_NAMED_RULES:
+        parts.append(f"{len(without_evidence)} were not checked")
+    elif without_evidence:
+        parts.append(f"not checked: {', '.join(without_evidence)}")
+    return "; ".join(parts)
+
+
+def _list_fields_of_users_nodes(report: Report) -> dict[str, Any]:
+    return {
+        "messages_by_client": report.messages_by_client,
+        "nothing_compared": [verdict.rule for verdict in report.verdicts if verdict.has_compared_nothing],
+        "older_lines": report.older_lines,
+    }
+
+
+def _describe_rules(report: Report) -> Iterator[PagePart]:
+    """Yield what is shown of a run of votesync's own nodes, or of a file alone: the rules, the repairs and the remarks."""
+    if report.is_empty:
+        yield from _describe_findings(report)
+        return
+    rules = report.verdicts
+    yield from (*describe_failure(rules), *_describe_causes(report)) if report.failed else describe_success(rules)
+    yield from _describe_findings(report)
+    yield from filter(None, (report.caveat, report.sentence))
+
+
+def _describe_users_run(report: Report) -> Iterator[PagePart]:
+    """Yield what is shown of a run of the user's nodes: the broken rules with their lines, the remarks, and the answers."""
+    details: list[PagePart] = []
+    if report.failed:
+        details += [report.sentence, *_describe_causes(report)]
+    elif report.conclusion.result is not Result.FAIL:
+        details += [f"{capitalize(verdict.remark)}." for verdict in report.verdicts if verdict.remark]
+    details += _describe_findings(report)
+    details += filter(None, [report.older_lines])
+    yield from details
+    if details and details[-1]:
+        yield ""
+    yield from show_answers(report, with_nodes=all(isinstance(part, str) for part in _select_pause(report)))
+
+
+def _select_pause(report: Report) -> tuple[PagePart, ...]:
+    return report.pause_remarks if report.conclusion.reason in _PAUSES else ()
+
+
+def _describe_findings(report: Report) -> Iterator[PagePart]:
+    """Yield the repairs, the remarks and the lines of the findings. A printed line is shown once."""
+    yield from _describe_repairs(report)
+    yield from report.remarks
+    parts = (*report.run_remarks, *_select_pause(report))
+    yield from (part for part in parts if not isinstance(part, Quote))
+    printed: list[tuple[str, str]] = []
+    for quote in (part for part in parts if isinstance(part, Quote)):
+        printed += [line for line in quote.lines if line not in printed]
+    if printed:
+        yield Quote(tuple(printed))
+    yield from show_finding_lines(report.conclusion.findings, shown=printed)
+
+
+def show_finding_lines(findings: Iterable[Finding], shown: Collection[tuple[str, str]] = ()) -> Iterator[PagePart]:
+    """Yield the details and the lines of the findings, except for lines that are `shown` already."""
+    for finding in findings:
+        if finding.detail:
+            yield finding.detail
+        if not set(finding.lines).issubset(shown):
+            yield Quote(finding.lines)
+
+
+def show_answers(report: Report, *, with_nodes: bool = True) -> tuple[PagePart, ...]:
+    """Return the idle nodes and the five answers; nothing for votesync's own nodes, or if the reason says all."""
+    conclusion = report.conclusion
+    if not report.may_be_custom or conclusion.reason in (Code.OLD_CODE, Code.FAILED_START):
+        return ()
+    nodes = show_idle_nodes(conclusion.idle_nodes if with_nodes else ())
+    return *nodes, build_answer_table(conclusion.answers, conclusion.findings), ""
 
 
 def _describe_causes(report: Report) -> Iterator[PagePart]:
@@ -546,3 +561,48 @@ def _describe_repairs(report: Report) -> Iterator[str]:
         yield f"Node {repair.node} found {file} damaged at {time}, and repaired {part}."
         if repair.kept:
             yield f"  What it replaced is in {repair.kept}."
+
+
+def describe_success(rows: Sequence[Verdict]) -> Iterator[PagePart]:
+    """Yield a row for each rule, and the evidence that is missing."""
+    yield Table(_COLUMNS, tuple((row.rule, row.status.value, _describe_rule(row)) for row in rows))
+    yield ""
+    rules_by_needs = defaultdict[str, list[str]](list)
+    for row in rows:
+        if row.status is not Status.NOT_CHECKED:
+            continue
+        if row.remark:
+            yield f"{capitalize(row.remark)}."
+        if row.needs not in _describe_rule(row):
+            rules_by_needs[row.needs].append(row.rule)
+    for needs, rules in rules_by_needs.items():
+        yield f"A full check of {', '.join(rules)} needs {needs}."
+
+
+def _describe_rule(row: Verdict) -> str:
+    """Return the last column of a rule's row."""
+    if row.found_by:
+        return f"found earlier by {row.found_by}, with more evidence"
+    rule = RULES.get(row.rule)
+    if rule is None:  # `grade` adds rows for promises that the file cannot show
+        return row.summary
+    if row.status is Status.PASS:
+        return rule.checks
+    if row.status is Status.FAIL:
+        return "a node's journal is damaged" if row.damaged else rule.failure
+    if row.is_partly_checked:
+        return f"checked for only {row.coverage}"
+    needs = f"needs {row.needs}"
+    return needs if len(needs) <= _DETAIL_WIDTH else "needs more evidence, see below"
+
+
+def describe_failure(rows: Sequence[Verdict]) -> Iterator[PagePart]:
+    """Yield a row for each rule that fails, and the names of the others."""
+    yield Table(_COLUMNS, tuple((row.rule, row.status.value, _describe_rule(row)) for row in rows if row.status is Status.FAIL))
+    rules_by_label = defaultdict[str, list[str]](list)
+    for row in rows:
+        if row.status is not Status.FAIL:
+            reason = " because of the damage" if row.needs == NEEDS_INTACT_FILE else ""
+            rules_by_label[f"{row.status}{reason}"].append(row.rule)
+    for label, rules in rules_by_label.items():
+        yield f"{label}: {', '.join(rules)}"

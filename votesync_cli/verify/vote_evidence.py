@@ -21,8 +21,8 @@ from node_runtime.protocol.events import EVENT_TYPES
 from node_runtime.protocol.messages import MAX_NODES
 from node_runtime.protocol.votelog import Event
 from votesync_cli.errors import check_format
-from votesync_cli.verify.findings import printable_text
 from votesync_cli.verify.log_order import GrantKey, LogOrderChecker
+from votesync_cli.verify.quoting import printable_text
 from votesync_cli.verify.verdict import FileRepair
 
 _MAX_TIME = 2**35  # Unix seconds; later times cannot be shown

@@ -65,7 +65,7 @@ def run_programs(folder):
     run_until_done(folder)
     shared = folder / "shared_data"
     report = check(shared / "output.txt", Evidence(read_histories((shared / "history").glob("*.jsonl"))))
-    assert report.exit_code == 0, report.sentence
+    assert report.failed == (), report.sentence
     may_be_unchecked = {"one-writer", "majority", "agreement"} | (set() if sys.platform == "linux" else {"real-time"})
     assert {verdict.rule for verdict in report.unchecked} <= may_be_unchecked
     return report

@@ -23,7 +23,7 @@ from tests.support.session_client import SessionClient
 from tests.support.waiting import eventually, run
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
-from votesync_cli.verify.verdict import Report
+from votesync_cli.verify.verdict import CheckedFile
 
 SOUND = ("central_lock", "token_ring", "ricart_agrawala", "maekawa")
 
@@ -57,7 +57,7 @@ class Nodes:
             await client.drain()
         history.close()
 
-    def verdict(self) -> Report:
+    def verdict(self) -> CheckedFile:
         histories = read_histories((self.shared / "history").glob("*.jsonl"))
         return check(self.shared / "output.txt", Evidence(histories))
 
@@ -80,7 +80,7 @@ def test_a_cluster_keeps_all_that_it_promises(program, tmp_path):
     with started(program, 3, tmp_path) as nodes:
         run(work())
         report = nodes.verdict()
-    assert (report.exit_code, report.blocks) == (0, 100), report.sentence
+    assert (report.failed, report.blocks) == ((), 100), report.sentence
     assert {verdict.rule for verdict in report.unchecked} == {"one-writer", "majority", "agreement"}
 
 

@@ -69,7 +69,7 @@ def test_a_copy_runs_and_its_output_belongs_to_its_owner(make_cluster, tmp_path,
     assert cluster.rows("verify")[-1]["not_checked"] == BUILT_IN_RULES
 
     subprocess.run([*compose, *down[1:]], capture_output=True, check=True, **options)
-    assert "Mutual exclusion was not checked: the nodes are gone" in " ".join(cluster.cli("verify").stdout.split())
+    assert "The ENTER and LEAVE lines were not checked: the nodes are gone" in " ".join(cluster.cli("verify").stdout.split())
     shared = cluster.directory / "shared_data"
     assert {path.lstat().st_uid for path in (shared, *shared.rglob("*"))} == {owner}
 

@@ -16,7 +16,7 @@ from tests.support.cli import ROOT, votesync
 from tests.support.docker_assignment import UP, remove_images
 from tests.support.mistakes import NAME_ERROR
 from tests.support.waiting import until
-from votesync_cli.verify.answers import Code, Reply
+from votesync_cli.verify.finding import Code, Reply
 
 LONG = pytest.mark.long  # each case builds four images, and a file has to rest for 15 seconds before that is mentioned
 TURN = "place = order.index(ME)"

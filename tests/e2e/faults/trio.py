@@ -14,7 +14,6 @@ from tests.support.waiting import LIMIT, until
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.verdict import Status
-from votesync_cli.views.page import render_page_text as text_of
 
 VICTIM = 0
 MESSAGES = 20  # one at a time, so each is a round of its own
@@ -103,7 +102,7 @@ class Trio(Nodes):
         output = self.outputs[0] if self.outputs else self.shared / "output.txt"
         copies = dict(enumerate(self.outputs))
         report = check(output, Evidence(histories, journals=[self.data(node) for node in range(3)], copies=copies))
-        assert report.failed == (), text_of(report.page)
+        assert report.failed == (), (report.sentence, report.causes)
         verdicts = {verdict.rule: verdict.status for verdict in report.verdicts}
         for rule in ("framing", "order", "session-order", "complete", "no-loss", "no-duplicate", "no-invention", "agreement"):
-            assert verdicts[rule] is Status.PASS, text_of(report.page)
+            assert verdicts[rule] is Status.PASS, (report.sentence, report.causes)

@@ -18,7 +18,6 @@ from votesync_cli.cluster.engines.local.engine import LocalEngine
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.verdict import Status
-from votesync_cli.views.page import render_page_text as text_of
 
 _BLOCK = re.compile(rb"Container (\d+) \nMensagem: client (\S+) time: (\d+) - message: (\d+)\n")
 
@@ -160,9 +159,9 @@ class Cluster(Workspace):
         histories = sorted((self.directory / "shared_data" / "history").glob("*.jsonl"))
         report = check(self.output, Evidence(read_histories(histories)))
         verdicts = {verdict.rule: verdict.status for verdict in report.verdicts}
-        assert report.failed == (), text_of(report.page)
+        assert report.failed == (), (report.sentence, report.causes)
         rules = ("framing", "order", "session-order", "complete", "no-loss", "no-duplicate", "no-invention", "real-time")
-        assert {rule: verdicts[rule] for rule in rules} == dict.fromkeys(rules, Status.PASS), text_of(report.page)
+        assert {rule: verdicts[rule] for rule in rules} == dict.fromkeys(rules, Status.PASS), (report.sentence, report.causes)
         self._verify_independently(histories)
 
     def _verify_independently(self, histories):

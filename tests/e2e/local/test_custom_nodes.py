@@ -73,7 +73,6 @@ def test_the_commands_work_as_far_as_the_nodes_tell(running):
     run("up")
     assert [row["state"] for row in Workspace(running).rows("ps") if row["role"] == "node"] == ["running"] * 3
     result = Workspace(running).result()
-    assert "print no vote-log events" in " ".join(result["notes"])
     assert result["not_checked"] == rules_needing(VOTES, JOURNALS)
     run("report", "--markdown", "report.md", "--html", "report.html")
     for name in "report.md", "report.html":

@@ -22,7 +22,7 @@ from tests.simulation.verdicts.recording import Recording, Run, draw_plan, recor
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.diagnosis import diagnose
 from votesync_cli.verify.history import read_histories
-from votesync_cli.verify.verdict import Report, Status
+from votesync_cli.verify.verdict import CheckedFile, Status
 from votesync_cli.verify.vote_evidence import load_votes
 
 MIN_EXACT_SHARE = 0.9  # of the diagnoses with complete evidence
@@ -119,14 +119,14 @@ class Trial:
             if not after.failed:
                 self._report(3, f"{corrupt.__name__}: {_describe(before)}; but with more evidence: {after.sentence}")
 
-    def _check_line(self, report: Report, run: Run, corrupt) -> None:
+    def _check_line(self, report: CheckedFile, run: Run, corrupt) -> None:
         """With any evidence, the first diagnosis names the first line that was changed."""
         found = next((diagnosis for diagnosis in report.diagnoses if diagnosis.file), None)
         lines = changes.list_first_lines(run.file, self._recording.run.file)
         if found is not None and found.line not in lines:
             self._report(4, f"{corrupt.__name__} in line {max(lines)} is placed in line {found.line}: {found.what}")
 
-    def _check_kind(self, report: Report, run: Run, corrupt) -> None:
+    def _check_kind(self, report: CheckedFile, run: Run, corrupt) -> None:
         """With complete evidence, one diagnosis names the kind of change. What the run is like decides on the exceptions."""
         truth = self._recording.run.file
         causes = [diagnosis.cause for diagnosis in report.diagnoses if diagnosis.file]
@@ -165,14 +165,14 @@ class Trial:
             if report.failed and (report.diagnoses or not report.failed[0].damaged):
                 self._report(1, f"a damaged journal is blamed on the file: {_describe(report)}")
 
-    def _expect_no_failure(self, run: Run, what: str) -> Report:
+    def _expect_no_failure(self, run: Run, what: str) -> CheckedFile:
         self._outcome.counts["law 1"] += 1
         report = self._verify(run)
         if report.failed:
             self._report(1, f"{what}: {_describe(report)}")
         return report
 
-    def _expect_failure(self, run: Run, what: str) -> Report:
+    def _expect_failure(self, run: Run, what: str) -> CheckedFile:
         self._outcome.counts["law 2"] += 1
         report = self._verify(run)
         if not report.failed:
@@ -182,7 +182,7 @@ class Trial:
     def _report(self, law: int, text: str) -> None:
         self._outcome.broken.append(f"seed {self._seed} breaks law {law}: {text}")
 
-    def _verify(self, run: Run) -> Report:
+    def _verify(self, run: Run) -> CheckedFile:
         file = self._directory / "output.txt"
         file.write_bytes(run.file)
         paths = [self._directory / f"{number}.jsonl" for number in range(len(run.histories))]
@@ -197,5 +197,5 @@ class Trial:
         return report
 
 
-def _describe(report: Report) -> str:
+def _describe(report: CheckedFile) -> str:
     return "; ".join(f"{verdict.rule}: {verdict.counterexample.what}" for verdict in report.failed)

@@ -36,9 +36,9 @@ from votesync_cli.cluster.project.project_files import relative_to_cwd, write_ch
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut, VotesyncError
-from votesync_cli.notes import format_quote
 from votesync_cli.printed_errors import excerpt_output
 from votesync_cli.progress import print_progress, print_warning
+from votesync_cli.result import format_quote
 
 _ENVIRONMENT_EXIT_CODE = EnvironmentFault.exit_code  # a node exits with this code too: a full disk, a port in use
 _ANSWER_SECONDS = 15.0  # after this, a node that runs but does not answer yet counts as started

@@ -2,19 +2,20 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
+import shutil
 import tempfile
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import chain
 from pathlib import Path
+from typing import Any, NamedTuple
 
 import msgspec
 
-from votesync_cli.cluster.deploy.failures import has_crashed, has_ended, has_finished
+from votesync_cli.cluster.deploy.failures import has_ended, has_finished
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
 from votesync_cli.cluster.project.recovery import read_restored_size, recovery_notes
 from votesync_cli.cluster.project.services import JOURNAL_DIR
@@ -24,62 +25,60 @@ from votesync_cli.evidence.reading.earlier_runs import read_vote_logs
 from votesync_cli.evidence.reading.earlier_starts import find_last_start
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, RunEvidence
 from votesync_cli.evidence.reading.sections import read_printed_sections
-from votesync_cli.evidence.reading.stall import describe_run, had_waited_long
+from votesync_cli.evidence.reading.stall import had_waited_long, is_running_client
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs
-from votesync_cli.evidence.runs.verdicts import Row, RunVerdict
-from votesync_cli.notes import Note, UnansweredMessage
 from votesync_cli.result import plural
-from votesync_cli.second_process import call_in_second_process
-from votesync_cli.verify.check import Evidence, JournalsAhead, check, check_missing
+from votesync_cli.unanswered_message import UnansweredMessage
+from votesync_cli.verify.check import Evidence, check, check_missing
 from votesync_cli.verify.client_starts import ClientStart, ClientStarts
-from votesync_cli.verify.conclusion import Result
 from votesync_cli.verify.history import Histories, read_histories
-from votesync_cli.verify.journal_evidence import read_journals_of
 from votesync_cli.verify.own_votes import select_own_votes
 from votesync_cli.verify.promises import RULES, VOTES
 from votesync_cli.verify.reader import BlockBatch
 from votesync_cli.verify.rules_journal import JournalChecker, KnownFile, find_journal_dirs
+from votesync_cli.verify.stored_facts import BrokenRule
 from votesync_cli.verify.unanswered import drop_written, find_unanswered
-from votesync_cli.verify.verdict import Report, Status, Verdict, add_notes, diagnose_violations
+from votesync_cli.verify.verdict import CheckedFile, Status, Verdict, diagnose_violations
 from votesync_cli.verify.vote_evidence import VoteIndex, load_votes
-from votesync_cli.verify.wording import NO_VOTE_EVENTS
 
-MIN_BYTES_AHEAD = 4 * 1024 * 1024  # the journals of a smaller file are read in less time than a process needs to start
-
-
-def read_journals_ahead(run_evidence: RunEvidence) -> contextlib.AbstractContextManager[JournalsAhead]:
-    """Have a second process compare the journals with a large file, while this one reads the other evidence."""
-    if run_evidence.size >= MIN_BYTES_AHEAD and run_evidence.file.is_file() and (journals := _find_journals(run_evidence)):
-        return call_in_second_process(read_journals_of, run_evidence.file, run_evidence.file.stat().st_ino, journals)
-    return contextlib.nullcontext(tuple)
+_RULES_OF_THE_MOMENT = ("framing", "complete")  # a file may break them while it is written, or until it is declared
+_MIN_FREE_BYTES = 4096
 
 
-def check_with_own_votes(
-    run_evidence: RunEvidence, evidence: Evidence, progress: Callable[[int], None] | None, journals_ahead: JournalsAhead = tuple
-) -> tuple[Report, Evidence]:
-    """Check the file, and return the report with the evidence that it rests on. Raises: as `require_file`.
+class CheckedRun(NamedTuple):
+    """What the rules have found in the file, what that rests on, and the messages of this run that still need an answer."""
+
+    report: CheckedFile
+    run_evidence: RunEvidence
+    evidence: Evidence
+    unanswered: Sequence[UnansweredMessage] = ()
+
+
+def check_with_own_votes(run_evidence: RunEvidence, evidence: Evidence, progress: Callable[[int], None] | None) -> CheckedRun:
+    """Check the file. Raises: OSError.
 
     A file that is missing fails if the evidence proves that it had content.
     If the vote logs show a violation, they are read again, to check the file without the lines of another history.
     """
+    project = run_evidence.project
     unanswered = find_unanswered_of_run(run_evidence, evidence)
-    absent = {message.block for message in unanswered if message.is_given_up}
+    absent = {message.block for message in unanswered}
     # A stop may free a lock, so that the other nodes still write what had hung until then.
     stalled = {message.block for message in unanswered if had_waited_long(message, run_evidence.stopped_at)}
-    report = _check_once(run_evidence, evidence, progress, [partial(drop_written, absent)], journals_ahead)
+    report = _check_once(run_evidence, evidence, progress, [partial(drop_written, absent)])
     if own_evidence := _drop_other_histories(run_evidence, evidence, report):
-        own_report = _check_once(run_evidence, own_evidence, None, (), tuple)
+        own_report = _check_once(run_evidence, own_evidence, None, ())
         if _count_vote_violations(own_report) != _count_vote_violations(report):
             report = own_report
             evidence = own_evidence
-    # A message that was written after its client had given up keeps nobody waiting.
-    waiting = absent | stalled
-    unanswered = [message for message in unanswered if not message.is_given_up or message.block in waiting]
-    failed_clients = sum(each.role == "client" and has_crashed(each) for each in run_evidence.services)
-    report = replace(report, unanswered=len(unanswered), failed_clients=failed_clients)
-    return add_notes(report, *describe_run(run_evidence, unanswered)), evidence
+    # A message in the file needs no answer, unless a client of the user's code may still wait for one.
+    has_edited_node = project is not None and project.source_dir is not None
+    may_hang = evidence.may_be_custom or (has_edited_node and any(map(is_running_client, run_evidence.services)))
+    waiting = absent | stalled if may_hang else absent
+    unanswered = [message for message in unanswered if message.block in waiting or (may_hang and not message.is_given_up)]
+    return CheckedRun(replace(report, unanswered=len(unanswered)), run_evidence, evidence, unanswered)
 
 
 def find_unanswered_of_run(run_evidence: RunEvidence, evidence: Evidence) -> list[UnansweredMessage]:
@@ -100,50 +99,65 @@ def _check_once(
     evidence: Evidence,
     progress: Callable[[int], None] | None,
     observers: Sequence[Callable[[BlockBatch], None]],
-    journals_ahead: JournalsAhead,
-) -> Report:
+) -> CheckedFile:
     file = run_evidence.file
     is_expected = run_evidence.is_live or evidence.recorded_size is not None  # a run may have been recorded without its file
     if is_expected and not file.exists():
         report = check_missing(file, evidence)
         if report.failed:
             return report
-    if run_evidence.directory and not file.exists() and run_evidence.read_verdict().result is Result.FAIL:
-        # Nothing can be checked, but the caller still has the earlier failure to show.
-        return Report(str(file), size=0, blocks=0, rounds=0, sessions=0, seconds=0.0, verdicts=())
-    run_evidence.require_file()
-    report = check(file, evidence, run_evidence.size if file.is_file() else None, progress, observers, journals_ahead)
+    if (run_evidence.project or run_evidence.directory) and not file.exists():  # the services may still give a result
+        sentence = f"There is no {file} yet." if run_evidence.project else f"Run {run_evidence.title} has no {file.name}."
+        return CheckedFile(str(file), size=0, blocks=0, rounds=0, sessions=0, seconds=0.0, verdicts=(), remarks=(sentence,))
+    report = check(file, evidence, run_evidence.size if file.is_file() else None, progress, observers)
     if not evidence.node_kind.is_built_in and not evidence.votes:
         return report
     if any(verdict.rule == "majority" for verdict in report.unchecked) and not (report.failed and evidence.votes):
-        return add_notes(report, *map(Note, run_evidence.lost_vote_notes))
+        return report.add_remarks(*run_evidence.lost_vote_notes)
     return report  # the logs cover the file, or its damage may be the reason why they do not
 
 
-def add_earlier_failures(report: Report, run_verdict: RunVerdict) -> Report:
-    """Return the report with the failures of the run's verdict that this check could not see.
+def recall_broken_rules(
+    report: CheckedFile, run_evidence: RunEvidence, stored: Sequence[BrokenRule], sha256: str
+) -> CheckedFile:
+    """Return the report with the rules that the run has broken earlier, although this check does not show it.
 
-    A stored PASS is never added, because anybody can write one into an archive.
+    votesync's own nodes repair their file, so there, a later check that passes a rule counts, and so do other bytes.
     """
-    own = {verdict.rule for verdict in report.failed}
-    stored = [_parse_failure(row) for row in run_verdict.verify if "rule" in row and row.get("status") == "FAIL"]
-    earlier = [verdict for verdict in stored if verdict.rule not in own]
-    verdicts = {verdict.rule: verdict for verdict in (*report.verdicts, *earlier)}
-    diagnoses = (*report.diagnoses, *diagnose_violations(earlier)) if report.diagnoses else ()
+    statuses = {verdict.rule: verdict.status for verdict in report.verdicts}
+    earlier = {}
+    for fact in stored:
+        verdict = _parse_failure(fact.row)
+        status = statuses.get(verdict.rule)
+        is_lasting = not run_evidence.node_kind.is_built_in and verdict.rule not in _RULES_OF_THE_MOMENT
+        may_apply = fact.sha256 in ("", sha256) or verdict.rule == "one-writer" or not report.verdicts
+        if status is not Status.FAIL and (
+            verdict.found_by == "grade" or is_lasting or (may_apply and status is not Status.PASS)
+        ):
+            earlier[verdict.rule] = replace(verdict, found_by=verdict.found_by or "verify")
+    verdicts = {verdict.rule: verdict for verdict in report.verdicts} | earlier
+    diagnoses = (*report.diagnoses, *diagnose_violations(earlier.values())) if report.diagnoses else ()
     return replace(report, verdicts=tuple(verdicts.values()), diagnoses=diagnoses)
 
 
-def _parse_failure(row: Row) -> Verdict:
+def list_new_broken_rules(failed: Sequence[Verdict], stored: Sequence[BrokenRule], sha256: str) -> tuple[BrokenRule, ...]:
+    """Return the facts for these failures, unless the run has the same first violation already."""
+    known = [(fact.row.get("rule"), fact.row.get("counterexample", {}).get("what")) for fact in stored]
+    new = (each for each in failed if (each.rule, each.counterexample and each.counterexample.what) not in known)
+    return tuple(BrokenRule(verdict.to_json(), sha256) for verdict in new if not verdict.is_open_round)
+
+
+def _parse_failure(row: Mapping[str, Any]) -> Verdict:
     with suppress_and_log(msgspec.ValidationError):
         return msgspec.convert(row, Verdict)
-    return Verdict(str(row["rule"]), Status.FAIL, f"its details in {store.VERDICT} are damaged", found_by="verify")
+    return Verdict(str(row.get("rule")), Status.FAIL, f"its details in {store.VERDICT} are damaged", found_by="verify")
 
 
-def _count_vote_violations(report: Report) -> int:
+def _count_vote_violations(report: CheckedFile) -> int:
     return sum(verdict.violations for verdict in report.verdicts if RULES[verdict.rule].needs == VOTES)
 
 
-def _drop_other_histories(run_evidence: RunEvidence, evidence: Evidence, report: Report) -> Evidence | None:
+def _drop_other_histories(run_evidence: RunEvidence, evidence: Evidence, report: CheckedFile) -> Evidence | None:
     """Return the evidence with only the project's own votes; None if there is no reason for that, or no way to tell them."""
     if not _count_vote_violations(report) or not evidence.journals:
         return None
@@ -157,7 +171,7 @@ def _drop_other_histories(run_evidence: RunEvidence, evidence: Evidence, report:
         return None
     votes = load_votes(own.lines)
     note = f"Left out: {plural(own.other_rounds, 'round')} in the vote logs that no journal has, as after a restore."
-    return replace(evidence, votes=votes if votes.event_count else None, notes=(*evidence.notes, Note(note)))
+    return replace(evidence, votes=votes if votes.event_count else None, notes=(*evidence.notes, note))
 
 
 def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> Evidence:
@@ -165,23 +179,24 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
 
     With `keep_logs`, the logs of a cluster are kept in memory, so that a later reader gets the same lines.
     """
-    notes = list(map(Note, (*run_evidence.problems, *run_evidence.notes, *recovery_notes(run_evidence.history))))
+    notes = [*run_evidence.problems, *recovery_notes(run_evidence.history)]
     try:
-        votes = _read_votes(run_evidence, notes, keep_logs)
+        votes = _read_votes(run_evidence, keep_logs)
     except VotesyncError as error:
         if run_evidence.directory is not None:
             raise
         votes = VoteIndex()
-        notes.append(Note(f"No vote logs: {error.message}"))
+        notes.append(f"No vote logs: {error.message}")
         log_suppressed_error()
-    if run_evidence.is_live and not (run_evidence.node_kind.is_built_in or votes.event_count):
-        notes = [note for note in notes if note.sentence not in run_evidence.notes]  # those notes are about vote logs
+    if not run_evidence.is_live or run_evidence.node_kind.is_built_in or votes.event_count:
+        notes += run_evidence.notes  # those of a project are about vote logs
     if votes.unusable:
         count = plural(votes.unusable.total(), "event")
-        notes.append(Note(f"Left out: {count} of the vote logs with a missing or invalid field: {', '.join(votes.unusable)}."))
+        notes.append(f"Left out: {count} of the vote logs with a missing or invalid field: {', '.join(votes.unusable)}.")
     recorded = run_evidence.run if run_evidence.directory is not None else None
     journals = _find_journals(run_evidence)
     has_known_nodes = run_evidence.project.nodes if run_evidence.project else run_evidence.run
+    is_disk_full = _is_disk_full(run_evidence)
     return Evidence(
         read_run_histories(run_evidence),
         votes if votes.event_count else None,
@@ -190,7 +205,8 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
         run_evidence.copies,
         run_evidence.copy_sizes,
         recorded_size=recorded.size if recorded and recorded.messages is not None else None,
-        is_running=recorded is not None or run_evidence.is_growing,
+        is_running=recorded is not None or run_evidence.is_growing or is_disk_full,
+        is_disk_full=is_disk_full,
         unfinished_hint=_explain_unfinished_round(run_evidence),
         is_bare=run_evidence.is_bare,
         allows_own_format=run_evidence.has_declared_file,
@@ -204,6 +220,15 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
         node_kind=run_evidence.node_kind,
         sections=None if run_evidence.node_kind.is_built_in else read_printed_sections(run_evidence),
     )
+
+
+def _is_disk_full(run_evidence: RunEvidence) -> bool:
+    """Return whether votesync's own nodes have no room for the rest of their file."""
+    if run_evidence.is_live and run_evidence.node_kind.is_built_in and not run_evidence.is_remote:
+        with suppress_and_log(OSError):
+            disk = shutil.disk_usage(run_evidence.file.parent)
+            return disk.free < _MIN_FREE_BYTES <= disk.total  # a FUSE file system that does not know its size reports 0
+    return False
 
 
 def read_run_histories(run_evidence: RunEvidence) -> Histories | None:
@@ -230,7 +255,7 @@ def _explain_unfinished_round(run_evidence: RunEvidence) -> str:
     return ""
 
 
-def _read_votes(run_evidence: RunEvidence, notes: list[Note], keep_logs: bool) -> VoteIndex:
+def _read_votes(run_evidence: RunEvidence, keep_logs: bool) -> VoteIndex:
     """Read the vote logs. A leader logs a round after it is written, so wait briefly for a running cluster."""
     cluster = run_evidence.logs if isinstance(run_evidence.logs, ClusterLogs) else None
     deadline = time.monotonic() + ROUND_END_WAIT_SECONDS
@@ -238,7 +263,6 @@ def _read_votes(run_evidence: RunEvidence, notes: list[Note], keep_logs: bool) -
         lines = cluster.take_snapshot() if cluster and keep_logs else run_evidence.logs.lines_by_node()
         votes = load_votes(chain(read_vote_logs(run_evidence.earlier_runs), lines))
         if cluster and not run_evidence.node_kind.is_built_in and not votes.event_count:
-            notes.append(Note(NO_VOTE_EVENTS, repeats_table=True))
             return votes
         if not run_evidence.is_growing or votes.written_size >= run_evidence.size or time.monotonic() > deadline:
             return votes

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
 from node_runtime.protocol.formatting import join_with_and
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.open_ports import NetworkCounters, OpenPorts, describe_hidden_nodes, name_ports
-from votesync_cli.notes import ServiceTable, align_table
-from votesync_cli.result import Table, plural
+from votesync_cli.result import PagePart, Quote, Table, align_table, plural
 
 _MAX_NAMES = 5  # in one sentence
 _MIN_LINE_WIDTH = 20  # to which a last line may be shortened
@@ -131,8 +130,8 @@ def _name(networks: Sequence[ServiceNetwork], singular: str, plural_form: str) -
 
 def build_service_table(
     networks: Sequence[ServiceNetwork], last_lines: Mapping[str, str], width: int, *, has_obstacle: bool = False
-) -> ServiceTable:
-    """Return one line of at most `width` columns for each service, without the empty columns.
+) -> Iterator[PagePart]:
+    """Yield one line of at most `width` columns for each service, without the empty columns.
 
     The counts and the ports make room for the last lines, unless the run `has_obstacle` in its connections.
     """
@@ -152,12 +151,12 @@ def build_service_table(
         if cell_len(line := row["last line"]) > room:
             end = chop_cells(line[::-1], half)[0][::-1]
             row["last line"] = f"{chop_cells(line, half)[0]}…{end}"
-    legend = ""
+    yield _select_columns(rows, columns)
     if "tried" in columns:
-        legend = "The numbers count TCP connections."
-        if any(each.counters and each.service.health for each in networks):
-            legend += " Health checks count too."
-    return ServiceTable(_select_columns(rows, columns), legend, has_last_lines="last line" in columns)
+        has_health_checks = any(each.counters and each.service.health for each in networks)
+        yield f"The numbers count TCP connections.{' Health checks count too.' if has_health_checks else ''}"
+    if last_lines and "last line" not in columns:
+        yield Quote(tuple(last_lines.items()))
 
 
 def _select_columns(rows: Sequence[Mapping[str, str]], columns: Sequence[str]) -> Table:

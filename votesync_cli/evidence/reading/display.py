@@ -10,7 +10,7 @@ from functools import cached_property
 from io import BytesIO
 from itertools import chain, islice, takewhile
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar
+from typing import NamedTuple, TypeVar
 
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.cluster.engines.base import Engine, LogLine
@@ -262,21 +262,6 @@ class RunReader:
             if last and last.command in ("kill", "stop", "pause") and node.started_at and node.started_at > last.ts:
                 actions.append(ManualAction(round(node.started_at * 1e6) - base, node.started_at, "start", last.target))
         return sorted(actions, key=lambda action: action.time_on_axis(base))
-
-    def read_saved_verdict(self) -> list[dict[str, Any]]:
-        """Return the verdict in the form of `verify --json`. While the file may still change, return only a failure.
-
-        Any other verdict has `is_outdated` in its totals if the file has grown since the check.
-        """
-        verdict = self.evidence.read_verdict()
-        if verdict.result == "FAIL":
-            return verdict.rows
-        if not self.evidence.directory:
-            return []
-        return [
-            row | {"is_outdated": row.get("size", self.evidence.size) < self.evidence.size} if "verdict" in row else row
-            for row in verdict.rows
-        ]
 
 
 def open_earlier_logs(engine: Engine, project: ComposeProject, since: float | None) -> RunReader | None:

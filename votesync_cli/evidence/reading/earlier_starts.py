@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 from votesync_cli.cluster.deploy.edited_scripts import describe_edited_script
+from votesync_cli.cluster.deploy.exits import has_failure
 from votesync_cli.evidence.reading.evidence import RunEvidence
-from votesync_cli.evidence.reading.missing_file import describe_rollback, has_failed_start
 from votesync_cli.evidence.runs.file_copies import describe_old_file
 from votesync_cli.evidence.runs.recorded_services import has_other_nodes
 from votesync_cli.evidence.runs.store import RUN_FILE
 from votesync_cli.sections.reader import find_overlaps
 from votesync_cli.verify.check import Evidence
-from votesync_cli.verify.verdict import Report, Verdict
+from votesync_cli.verify.quoting import count_lines
+from votesync_cli.verify.reader import BlockBatch, read_blocks
+from votesync_cli.verify.verdict import CheckedFile, Verdict
 
 _CLOCK_TOLERANCE = 2.0  # seconds between the times of an engine and those of files
 
 
-def describe_older_lines(report: Report, run_evidence: RunEvidence, evidence: Evidence) -> str:
+def describe_older_lines(report: CheckedFile, run_evidence: RunEvidence, evidence: Evidence) -> str:
     """Return a sentence if a violation or a part of the file is from an earlier start, or may be. Raises: OSError."""
     if rules := [verdict.rule for verdict in report.failed if _has_older_line(verdict, run_evidence, evidence)]:
         return f"The first violation of {', '.join(rules)} involves lines from an earlier start."
@@ -23,6 +25,24 @@ def describe_older_lines(report: Report, run_evidence: RunEvidence, evidence: Ev
         return "The last start was not by votesync, or the file was edited, so lines may be from an earlier start."
     first_new = run_evidence.file_history.find_first_new_line()
     return f"The lines before line {first_new} are from an earlier start." if first_new > 1 else ""
+
+
+def count_earlier_entries(run_evidence: RunEvidence, *, as_lines: bool) -> int:
+    """Return how many of the file's messages or lines it had when the run began. Raises: OSError."""
+    history = run_evidence.file_history
+    if not (history.parts and run_evidence.file.is_file()):
+        return 0
+    last = history.parts[-1]
+    size = last.start
+    if not run_evidence.node_kind.is_built_in and last.run and last.run.starts:  # a new file may resemble the old one
+        first = last.run.starts[0]
+        size = first.size if first.is_in(run_evidence.file) and all(start.size for start in last.run.starts) else 0
+    elif history.is_edited and not run_evidence.node_kind.is_built_in:
+        size = 0
+    with run_evidence.file.open("rb") as file:
+        if as_lines or not size:
+            return count_lines(file, size)
+        return sum(len(item) for item in read_blocks(file, size) if isinstance(item, BlockBatch))
 
 
 def find_last_start(run_evidence: RunEvidence) -> float:
@@ -76,7 +96,7 @@ def describe_failed_start(run_evidence: RunEvidence) -> str:
     project = run_evidence.project
     if project is None or project.node_kind.is_built_in:
         return ""
-    if not run_evidence.is_growing and has_failed_start(project):
+    if not run_evidence.is_growing and run_evidence.rollback_log and has_failure(run_evidence.rollback_log):
         is_old = run_evidence.size and all(part.run and not part.is_edited for part in run_evidence.file_history.parts)
         origin = ", and the file is from an earlier start" if is_old else ""
         return f"The last start has failed and was rolled back{origin}. Fix the cause of that failure first."
@@ -86,7 +106,7 @@ def describe_failed_start(run_evidence: RunEvidence) -> str:
     return ""
 
 
-def describe_untested_code(report: Report, run_evidence: RunEvidence) -> str:
+def describe_untested_code(report: CheckedFile, run_evidence: RunEvidence) -> str:
     """Return a sentence if the nodes' current code has written none of the file, or may not have. Raises: OSError."""
     starts = run_evidence.file_history.list_idle_starts()
     replaced = list(dict.fromkeys(name for start in starts for name in start.replaced))
@@ -94,9 +114,9 @@ def describe_untested_code(report: Report, run_evidence: RunEvidence) -> str:
     may_be_edited = not run_evidence.node_kind.is_built_in or (project is not None and project.source_dir is not None)
     if report.unchecked_bytes or (report.failed and not may_be_edited):
         return ""
-    if report.failed_start:
-        return report.failed_start
-    if project and not (project.node_kind.is_built_in or run_evidence.is_growing) and describe_rollback(project):
+    if failed_start := describe_failed_start(run_evidence):
+        return failed_start
+    if run_evidence.rollback_log and not run_evidence.is_growing:
         return "The last start was rolled back."
     if project and (edit_note := describe_edited_script(project, run_evidence.services)):
         return edit_note

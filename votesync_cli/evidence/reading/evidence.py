@@ -21,7 +21,7 @@ from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.activity import measure_quiet_seconds
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, read_file_lines, read_file_texts
-from votesync_cli.evidence.runs.verdicts import RunVerdict, read_verdict
+from votesync_cli.evidence.runs.verdicts import Row, RunVerdict, read_verdict
 from votesync_cli.result import shorten_path
 
 ROUND_END_WAIT_SECONDS = 2.0  # for a round to be fully written and logged; longer than an election
@@ -71,6 +71,8 @@ class RunEvidence:
     copies: Mapping[int, Path] = field(default_factory=dict)
     copy_sizes: Mapping[int, int] = field(default_factory=dict)
     run: store.Run | None = None
+    last_run: store.Run | None = None  # of a project that is down, unless somebody else has written the file since
+    rollback_log: Path | None = None  # if the last start of the user's nodes was rolled back
     directory: Path | None = None  # of a recorded run
     project: ComposeProject | None = None  # if this is the current evidence of a project
     engine: Engine | None = None  # of that project, if it answers
@@ -131,6 +133,19 @@ class RunEvidence:
             return "Name the directory of a recorded run."
         return "See what it has: " + format_command_line(f"runs show {quote_word(shorten_path(self.directory))}")
 
+    @property
+    def record_directory(self) -> Path | None:
+        """The directory with the facts of the run that this evidence is about, also after `down`."""
+        run = self.run or self.last_run
+        return run.path if run else self.directory
+
+    @property
+    def lacks_file(self) -> bool:
+        """Whether the nodes may have written a file that was not recorded, or that the user has removed after `down`."""
+        if self.last_run and not self.node_kind.is_built_in:  # built-in nodes have journals, which show what is missing
+            return bool(self.last_run.size) and not self.size
+        return self.directory is not None and not self.file.exists() and not (self.run and self.run.size == 0)
+
     def require_file(self) -> None:
         """Make sure that the file exists. Raises: Inconclusive for a run that has none, OSError for any other file."""
         if self.directory is not None and not self.file.exists():
@@ -147,15 +162,17 @@ class RunEvidence:
         return measure_quiet_seconds(self.file, self.services, self.observed_at or 0.0)
 
     def read_verdict(self) -> RunVerdict:
-        """Return what earlier checks of the run have found."""
-        directory = self.run.path if self.run else self.directory
-        return read_verdict(directory) if directory else RunVerdict()
+        """Return the facts of the run, and its last result."""
+        return read_verdict(self.record_directory) if self.record_directory else RunVerdict()
 
-    def read_verdict_of_services(self) -> RunVerdict:
-        """Return what earlier checks have found in the run that the `services` are from, also after `down`."""
-        if self.has_recorded_services and not (self.run or self.directory):
-            return read_verdict(self.file_history.checked_runs[-1].path)
-        return self.read_verdict()
+    def read_result(self) -> list[Row]:
+        """Return the last result as the rows of `verify --json`. The last row says whether it `is_outdated`."""
+        verdict = self.read_verdict()
+        if not (verdict.conclusion and self.record_directory):
+            return []
+        *rules, totals = verdict.rows
+        is_current = verdict.is_current(self.record_directory, self.file, self.size, self.services)
+        return [*rules, totals | {"at": verdict.at, "is_outdated": not is_current}]
 
     def history_lines(self) -> Iterator[Iterator[bytes]]:
         """Return the lines of each client's history."""

@@ -11,7 +11,7 @@ from node_runtime.file_system import file_size
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.evidence.reading.file_cursor import FileCursor
-from votesync_cli.verify.findings import printable_text
+from votesync_cli.verify.quoting import printable_text
 from votesync_cli.verify.reader import BlockBatch, read_blocks
 
 _MESSAGE_START = b"\nMensagem:"
@@ -31,6 +31,7 @@ class FileGrowth:
         self.sizes = [file_size(file)]
         self.times = [now]
         self._cursor = FileCursor(file)
+        self.overwrites = 0  # how often a program has emptied or overwritten it
         self._count = 0
         self._counted_end = b""  # a read may end within `_MESSAGE_START`
         self._was_overwritten = False  # since the last size was noted
@@ -49,10 +50,16 @@ class FileGrowth:
         has_started_over = size < self.sizes[-1] or (self._was_overwritten and self.sizes[-1] > 0)
         self._was_overwritten = False
         if has_started_over:
+            self.overwrites += 1
             self.sizes = [0] * len(self.sizes)
         if has_started_over or size != self.sizes[-1]:
             self.sizes.append(size)
             self.times.append(now)
+
+    @property
+    def is_appended(self) -> bool:
+        """Whether the file has grown more than once, and has kept what it had. The first change may have set it up."""
+        return len(self.sizes) > 2 and not self.overwrites
 
     def find_size(self, moment: float) -> int:
         """Return the size that the file had at this time."""

@@ -32,7 +32,7 @@ from votesync_cli.evidence.reading.evidence import (
 from votesync_cli.evidence.reading.file_history import NO_HISTORY, FileHistory
 from votesync_cli.evidence.reading.following import read_file_stamp
 from votesync_cli.evidence.reading.lost_votes import explain_lost_votes
-from votesync_cli.evidence.reading.missing_file import describe_rollback
+from votesync_cli.evidence.reading.missing_file import find_rollback_log
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.extent import files_in, measure_extent
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles
@@ -140,6 +140,7 @@ def find_project_evidence(
         node_names=NodeNames.of_project(project),
         copies=project.outputs if project.has_copies else {},
         run=store.current_run(project),
+        rollback_log=None if project.node_kind.is_built_in else find_rollback_log(project),
         project=project,
         engine=engine,
         is_remote=engine is not None and engine.hosts is not None,
@@ -180,9 +181,8 @@ def _add_vote_logs(found: RunEvidence, project: ComposeProject, engine: Engine |
     file_history = FileHistory.of_project(project, found.file, found.size, cluster_exists=cluster_exists)
     runs = file_history.checked_runs
     found = replace(found, logs=LogFiles(kept_logs) if kept_logs or cluster is None else cluster, file_history=file_history)
-    history_sizes = {path.name: size for path, size in (found.history_sizes or {}).items()}
-    if runs and not cluster_exists and runs[-1].kept and runs[-1].histories == history_sizes and not _has_failed_start(project):
-        found = _add_end_of_run(found, runs[-1])  # no client has done anything since
+    if not cluster_exists:
+        found = _add_last_run(found)
     # The user's nodes may have begun the file again.
     if writers := [run for run in runs if project.node_kind.is_built_in or file_history.has_lines_of(run)]:
         logs = "Vote logs" if project.node_kind.is_built_in else "Logs"
@@ -193,9 +193,27 @@ def _add_vote_logs(found: RunEvidence, project: ComposeProject, engine: Engine |
     return found
 
 
-def _has_failed_start(project: ComposeProject) -> bool:
-    """Return whether programs of the user's have run since the last record, in a start that was rolled back."""
-    return not project.node_kind.is_built_in and bool(describe_rollback(project))
+def _add_last_run(found: RunEvidence) -> RunEvidence:
+    """Add the run of a project that is down, and how it has ended, if no client has done anything since."""
+    last = None if found.run or found.rollback_log else _find_last_run(found)
+    found = replace(found, last_run=last)
+    runs = found.file_history.checked_runs
+    ended = runs[-1] if runs and found.run else last  # `runs keep` has recorded an open one
+    history_sizes = {path.name: size for path, size in (found.history_sizes or {}).items()}
+    if ended and ended.kept and (ended.histories == history_sizes or not found.file.exists()):
+        return _add_end_of_run(found, ended)
+    return found
+
+
+def _find_last_run(found: RunEvidence) -> store.Run | None:
+    """Return the last run of a project that is down, unless Compose may have run the project since."""
+    history = found.file_history
+    if not history.runs:
+        return None
+    run = history.runs[-1]
+    has_copy = (run.path / OUTPUT_FILE).is_file()
+    is_same = store.has_recorded(run, found.file) if has_copy and found.size else found.size in (0, run.size)
+    return run if is_same or run in history.checked_runs else None
 
 
 def _add_end_of_run(found: RunEvidence, run: store.Run) -> RunEvidence:

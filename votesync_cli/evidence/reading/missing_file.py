@@ -10,7 +10,6 @@ from pathlib import Path
 from node_runtime.file_system import file_size
 from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.advice import format_command, format_command_line, quote_word
-from votesync_cli.cluster.deploy.exits import has_failure
 from votesync_cli.cluster.project.declared_file import advise_on_shell_value
 from votesync_cli.cluster.project.file_advice import advise_on_declaring, advise_on_naming, list_shared_files
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
@@ -31,7 +30,7 @@ def advise_on_missing_output(project: ComposeProject, *, is_running: bool) -> st
     """
     if sentence := describe_other_files(project):
         return sentence
-    if not is_running and (rollback := _find_rollback_log(project)):
+    if not is_running and (rollback := find_rollback_log(project)):
         return f"Read {shorten_path(rollback)}, and then run {format_command('up')} again."
     if project.node_protocol == "json":
         if is_running:
@@ -71,17 +70,12 @@ def advise_on_writing(project: ComposeProject) -> str:
 
 def describe_rollback(project: ComposeProject) -> str:
     """Return where the log of a start is, if `up` has rolled it back and no run has followed. Otherwise ""."""
-    path = _find_rollback_log(project)
+    path = find_rollback_log(project)
     return f"A start was rolled back. Its log is {shorten_path(path)}" if path else ""
 
 
-def has_failed_start(project: ComposeProject) -> bool:
-    """Return whether the project's own programs were the cause of that rollback, and not Ctrl-C or this machine."""
-    path = _find_rollback_log(project)
-    return path is not None and has_failure(path)
-
-
-def _find_rollback_log(project: ComposeProject) -> Path | None:
+def find_rollback_log(project: ComposeProject) -> Path | None:
+    """Return the log of a start that `up` has rolled back, unless a run has followed."""
     path = project.paths.locate_rollback_log(project.name)
     if not os.path.isfile(path):
         return None

@@ -10,7 +10,6 @@ from votesync_cli.cluster.engines.selection import REMOTE_ENGINES
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.earlier_runs import has_written, list_own_logs
 from votesync_cli.evidence.reading.evidence import RunEvidence
-from votesync_cli.evidence.reading.missing_file import describe_rollback
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, group_by_node
 from votesync_cli.evidence.runs.store import Run
 from votesync_cli.sections.markers import has_marker_word
@@ -40,14 +39,14 @@ def _read_with_runs(run_evidence: RunEvidence, runs: Sequence[Run]) -> PrintedSe
     by_entry = {(section.node, section.start): section for reading in readings for section in reading.sections}
     sections = sorted(by_entry.values())
     if not sections and isinstance(run_evidence.logs, ClusterLogs) and not (run_evidence.logs.nodes or earlier_logs):
-        if run_evidence.project and describe_rollback(run_evidence.project):
+        if run_evidence.rollback_log:
             return PrintedSections(obstacle="the nodes were removed when their start failed")
         return PrintedSections(obstacle=_explain_missing_nodes(run_evidence.logs.engine_name))
-    lines = (line for by_node in outputs for line in chain.from_iterable(by_node.values()))
+    lines = [line for by_node in outputs for line in chain.from_iterable(by_node.values())]
     ambiguity = next((reading.obstacle for reading in readings if reading.obstacle), "")
     if run_evidence.has_declared_file and not ambiguity:  # only then can a node have replicas, whose lines are merged
         ambiguity = max(describe_nested_sections(reading.markers, run_evidence.node_names) for reading in readings)
-    obstacle = ambiguity or explain_unusable_sections(sections, lines)
+    obstacle = ambiguity or (explain_unusable_sections(sections, lines) if lines else "")
     markers = sorted(marker for reading in readings for marker in reading.markers)
     ignored = sorted(marker for reading in readings for marker in reading.ignored)
     return PrintedSections(sections, markers, ignored, obstacle, run_evidence.node_names)

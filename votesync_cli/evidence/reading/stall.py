@@ -1,6 +1,6 @@
 """Says how a run stands: whether its clients run or have finished, which messages have no answer, and what has failed.
 
-`verify`, `report` and `who` ask once, with `describe_run`. `tail` and `wait` get the same sentences from `watching`.
+`verify`, `report` and `who` ask once. `tail` and `wait` get the same sentences from `watching`.
 For all of them, `explain_pause` says why the user's nodes write nothing.
 """
 
@@ -10,8 +10,6 @@ import math
 import shutil
 import sys
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import replace
-from functools import cache
 from itertools import groupby
 from operator import attrgetter
 from pathlib import Path
@@ -43,10 +41,10 @@ from votesync_cli.evidence.reading.following import read_file_stamp
 from votesync_cli.evidence.reading.missing_file import advise_on_writing, has_no_messages
 from votesync_cli.evidence.reading.networks import read_networks
 from votesync_cli.evidence.runs.extent import files_in
-from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.text import format_duration
-from votesync_cli.notes import FILE_HAS_STOPPED, Note, UnansweredMessage
-from votesync_cli.result import plural
+from votesync_cli.printed_errors import escape_for_terminal
+from votesync_cli.result import PagePart, Quote, join_parts, plural
+from votesync_cli.unanswered_message import UnansweredMessage
 
 MAX_SESSIONS = 5  # further ones are only counted
 STALL_SECONDS = 5.0  # for which the file has to be unchanged before a run counts as stalled
@@ -65,7 +63,7 @@ class Pause(NamedTuple):
     file: Path
     seconds: float
     has_waiting_messages: bool  # a history shows that a client has waited long for an answer
-    has_failures: bool  # the caller has named services that have failed, so no other cause is looked for
+    failures: Sequence[Failure]  # the caller names these, so no other cause is looked for
     services: Sequence[ServiceState]
     read_output: OutputReader
     names: NodeNames
@@ -73,48 +71,63 @@ class Pause(NamedTuple):
     engine: Engine | None
     is_past: bool = False
 
+    @property
+    def is_stalled(self) -> bool:
+        """Whether a client seems to have waited long."""
+        if self.has_waiting_messages:
+            return self.seconds >= STALL_SECONDS and not self.failures and bool(self.services)
+        may_grow = any(map(is_running_client, self.services)) and not have_all_nodes_finished(self.services)
+        return self.seconds >= IDLE_SECONDS and may_grow
 
-def make_run_note(sentence: str, *, problem: str = "") -> Note:
-    """Return a note about a run."""
-    return Note(sentence, problem=problem, is_about_run=True)
 
-
-def describe_run(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage]) -> Iterator[Note]:
-    """Yield the unanswered messages, the failed services, and why nothing is written. Raises: OSError."""
+def find_run_failures(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage]) -> list[Failure]:
+    """Return the services that have failed or were stopped, the earliest first. Raises: OSError."""
     services = run_evidence.services
-    names = run_evidence.node_names
-    read_output = cache(run_evidence.read_output)
-    yield from describe_unanswered(unanswered, names.session_noun)
     are_ours = run_evidence.node_kind.is_built_in
     has_trouble = unanswered or any(each.restarts or (has_ended(each) and not has_finished(each)) for each in services)
     # If histories show that no message waits, a dead thread has done no harm: it may have served a request for `status`.
     may_have_trouble = has_trouble or not (are_ours or files_in(run_evidence.history, "*.jsonl"))
     suspects = services if may_have_trouble else filter(has_finished, services)
-    failures = find_failures(suspects, read_output, are_nodes_ours=are_ours)
-    if not run_evidence.node_kind.is_hand_written:  # to stop the clients is the usual way to end a generated load
-        failures = [each for each in failures if each.service.role != "client" or each.error or has_crashed(each.service)]
-    yield from describe_failures(failures, names)
-    if are_ours:
-        return
+    failures = find_failures(suspects, run_evidence.read_output, are_nodes_ours=are_ours)
+    if run_evidence.node_kind.is_hand_written:
+        return failures
+    # To stop the clients is the usual way to end a generated load.
+    return [each for each in failures if each.service.role != "client" or each.error or has_crashed(each.service)]
+
+
+def make_pause(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage], failures: Sequence[Failure]) -> Pause:
+    """Return for how long the user's nodes have written nothing. votesync's own may rest for any time."""
+    is_unknown = run_evidence.node_kind.is_built_in or run_evidence.lacks_file
     had_waited = any(had_waited_long(message, run_evidence.stopped_at) for message in unanswered)
-    pause = Pause(
+    return Pause(
         run_evidence.file,
-        run_evidence.read_quiet_seconds(),
+        0.0 if is_unknown else run_evidence.read_quiet_seconds(),
         has_waiting_messages=bool(list_stalled(unanswered)) or had_waited,
-        has_failures=bool(failures),
-        services=services,
-        read_output=read_output,
-        names=names,
+        failures=failures,
+        services=run_evidence.services,
+        read_output=run_evidence.read_output,
+        names=run_evidence.node_names,
         project=run_evidence.project,
         engine=run_evidence.engine,
         is_past=run_evidence.has_recorded_services,
     )
-    yield from explain_pause(pause)
+
+
+def _list_run_parts(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage]) -> Iterator[PagePart]:
+    failures = find_run_failures(run_evidence, unanswered)
+    yield from describe_unanswered(unanswered, run_evidence.node_names.session_noun)
+    yield from describe_failures(failures, run_evidence.node_names)
+    yield from explain_pause(make_pause(run_evidence, unanswered, failures))
+
+
+def describe_run(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage]) -> list[str]:
+    """Return the unanswered messages, the failed services, and why nothing is written. Raises: OSError."""
+    return join_parts(_list_run_parts(run_evidence, unanswered))
 
 
 def describe_stall(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage]) -> list[str]:
     """Return the sentences of `describe_run`, without quotes. Raises: OSError."""
-    return [note.sentence for note in describe_run(run_evidence, unanswered)]
+    return [part for part in _list_run_parts(run_evidence, unanswered) if isinstance(part, str)]
 
 
 def is_running_client(service: ServiceState) -> bool:
@@ -138,12 +151,12 @@ def had_waited_long(message: UnansweredMessage, stopped_at: float | None) -> boo
     return stopped_at is not None and STALL_SECONDS <= stopped_at - message.sent_at <= (message.seconds or 0)
 
 
-def describe_unanswered(unanswered: Sequence[UnansweredMessage], noun: str) -> Iterator[Note]:
+def describe_unanswered(unanswered: Sequence[UnansweredMessage], noun: str) -> Iterator[str]:
     """Yield a sentence for each session that has any of these messages. `noun` is the user's word for a session."""
     by_session = [list(messages) for _, messages in groupby(unanswered, attrgetter("session"))]
-    yield from (make_run_note(_describe_messages(messages, noun)) for messages in by_session[:MAX_SESSIONS])
+    yield from (_describe_messages(messages, noun) for messages in by_session[:MAX_SESSIONS])
     if len(by_session) > MAX_SESSIONS:
-        yield make_run_note(f"Not shown: the messages of {plural(len(by_session) - MAX_SESSIONS, f'more {noun}')}.")
+        yield f"Not shown: the messages of {plural(len(by_session) - MAX_SESSIONS, f'more {noun}')}."
 
 
 def _describe_messages(messages: Sequence[UnansweredMessage], noun: str) -> str:
@@ -159,7 +172,7 @@ def _describe_messages(messages: Sequence[UnansweredMessage], noun: str) -> str:
     return f"{text}."
 
 
-def describe_failures(failures: Sequence[Failure], names: NodeNames, *, is_news: bool = False) -> Iterator[Note]:
+def describe_failures(failures: Sequence[Failure], names: NodeNames, *, is_news: bool = False) -> Iterator[PagePart]:
     """Yield how these services have ended and what they printed, in their order. As news, a stop gets no exit code."""
     for index, group in enumerate(group_failures(failures)):
         service, error, *_ = group[0]
@@ -167,37 +180,23 @@ def describe_failures(failures: Sequence[Failure], names: NodeNames, *, is_news:
         name = names.name(*sorted(each.service.id for each in group)) if service.role == "node" else subject
         was = "were" if group[1:] else "was"
         if is_news and error is None and SIGNAL_EXIT_CODES.get(service.exit_code or 0) == "stopped":
-            yield make_run_note(f"{name_services(group)} {was} stopped.")
+            yield f"{name_services(group)} {was} stopped."
             continue
-        notes = list(_describe_end(group, group if service.role != "node" or is_news else failures, names))
+        sentences = list(_describe_end(group, group if service.role != "node" or is_news else failures, names))
         if service.restarts:
-            notes.append(make_run_note(f"{subject} {was} started again by the `restart` policy."))
+            sentences.append(f"{subject} {was} started again by the `restart` policy.")
         elif error is not None and error.is_uncaught and not has_ended(service):
-            notes.append(make_run_note(f"An uncaught error ended a thread or a task of {name}."))
+            sentences.append(f"An uncaught error ended a thread or a task of {name}.")
         if error is not None:
-            notes.append(make_run_note(f"{subject} printed {escape_for_terminal(error.message)}"))
-        elif not notes:
-            notes.append(make_run_note(f"No error was recognized in the output of {name}."))
-        quote = quote_group(group, is_first=index == 0) if error or has_crashed(service) else []
-        yield from notes[:-1]
-        escaped_quote = [(name, escape_for_terminal(line)) for name, line in quote]
-        yield replace(notes[-1], quote=tuple(escaped_quote), problem=_name_problem(group[0]))
+            sentences.append(f"{subject} printed {escape_for_terminal(error.message)}")
+        yield from sentences or [f"No error was recognized in the output of {name}."]
+        if (error or has_crashed(service)) and (quote := quote_group(group, is_first=index == 0)):
+            yield Quote(tuple((name, escape_for_terminal(line)) for name, line in quote))
     if doubt := describe_doubt(failures):
-        yield make_run_note(doubt)
+        yield doubt
 
 
-def _name_problem(failure: Failure) -> str:
-    """Return a clause on a service that has failed by itself. It is empty for one that was only stopped or killed."""
-    service = failure.service
-    subject = "the service links" if service.role == "links" else f"a {service.role}"
-    if has_crashed(service):
-        return f"{subject} has crashed"
-    if failure.error is not None and failure.error.is_unusual:
-        return f"{subject} has had an uncaught error"
-    return ""
-
-
-def _describe_end(group: Sequence[Failure], others: Sequence[Failure], names: NodeNames) -> Iterator[Note]:
+def _describe_end(group: Sequence[Failure], others: Sequence[Failure], names: NodeNames) -> Iterator[str]:
     """Yield one sentence for a group and the `others` that have ended with its exit code, if the group is the first of them."""
     service = group[0].service
     ended = [each for each in others if has_ended(each.service) and each.service.role == service.role]
@@ -208,7 +207,7 @@ def _describe_end(group: Sequence[Failure], others: Sequence[Failure], names: No
         outcome = f"{'have' if same[1:] else 'has'} ended{code}"
         if cause := describe_signal(service, is_ours=group[0].is_ours):
             outcome = f"{'were' if same[1:] else 'was'} {cause}"
-        yield make_run_note(f"{_name_subject(same, names)} {outcome}.")
+        yield f"{_name_subject(same, names)} {outcome}."
 
 
 def _name_subject(group: Sequence[Failure], names: NodeNames) -> str:
@@ -217,45 +216,34 @@ def _name_subject(group: Sequence[Failure], names: NodeNames) -> str:
     return names.subject(*sorted(failure.service.id for failure in group))
 
 
-def explain_pause(pause: Pause) -> list[Note]:
-    """Return why the user's nodes write nothing, as far as that is known. The list is empty if nothing is overdue."""
+def explain_pause(pause: Pause) -> Iterator[PagePart]:
+    """Yield why the user's nodes write nothing, as far as that is known, and only if something is overdue."""
+    if pause.is_stalled:
+        yield from _describe_stalled_services(pause)
+    elif cause := explain_empty_file(pause):
+        yield cause
+
+
+def explain_empty_file(pause: Pause) -> str:
+    """Return what to do if all clients have finished, and nothing was written; otherwise ""."""
     project = pause.project
-    notes = []
-    if _is_stalled(pause):
-        notes = _describe_stalled_services(pause)
-    elif project and not pause.has_failures and has_finished_unwritten(project, pause.services):
-        notes = [_explain_empty_file(pause, project)]
-    return [replace(note, explains_pause=True) for note in notes]
-
-
-def _explain_empty_file(pause: Pause, project: ComposeProject) -> Note:
-    """Return what to do if all clients have finished. The file says nothing about a node that was started after them."""
+    if not project or pause.failures or not has_finished_unwritten(project, pause.services):
+        return ""
     name = pause.file.name
     finished_at = max(each.ended_at or math.inf for each in pause.services if each.role == "client")
     if any(each.role == "node" and (each.started_at or 0) > finished_at and not each.restarts for each in pause.services):
         advice = advise_fresh_start(project.directory)
-        note = make_run_note(f"{name} has no messages, and no client has run since the last start of a node. {advice}")
-        return replace(note, advice=advice)
-    return make_run_note(f"The clients have finished, but the nodes have put nothing into {name}: {advise_on_writing(project)}")
+        return f"{name} has no messages, and no client has run since the last start of a node. {advice}"
+    return f"The clients have finished, but the nodes have put nothing into {name}: {advise_on_writing(project)}"
 
 
-def _is_stalled(pause: Pause) -> bool:
-    """Return whether a client seems to have waited long."""
-    if pause.has_waiting_messages:
-        return pause.seconds >= STALL_SECONDS and not pause.has_failures and bool(pause.services)
-    if pause.is_past and not pause.file.exists():  # it may have been too large to be recorded
-        return False
-    may_grow = any(map(is_running_client, pause.services)) and not have_all_nodes_finished(pause.services)
-    return pause.seconds >= IDLE_SECONDS and may_grow
-
-
-def _describe_stalled_services(pause: Pause) -> list[Note]:
-    """Return the errors that running services have printed, where the run stops, and a row for each service."""
+def _describe_stalled_services(pause: Pause) -> Iterator[PagePart]:
+    """Yield the errors that running services have printed, where the run stops, and a row for each service."""
     services = sorted(
         (each for each in pause.services if each.role != "links"), key=lambda each: (each.role != "node", each.id, each.service)
     )
     running = [each for each in services if not has_ended(each)]
-    errors = [] if pause.has_failures else find_failures(running, pause.read_output, is_hanging=True)
+    errors = [] if pause.failures else find_failures(running, pause.read_output, is_hanging=True)
     networks = [ServiceNetwork(each) for each in services]
     if pause.engine and pause.project and not pause.is_past:
         networks = read_networks(pause.engine, pause.project, services)
@@ -263,7 +251,7 @@ def _describe_stalled_services(pause: Pause) -> list[Note]:
     sentences = _list_known_obstacles(pause, running)
     finding = None
     # What follows from a known cause would be a false lead. An error that is not uncaught may have been handled.
-    if not (sentences or pause.has_failures or any(each.error and each.error.is_uncaught for each in errors)):
+    if not (sentences or pause.failures or any(each.error and each.error.is_uncaught for each in errors)):
         if finding := find_obstacle(networks, has_written=_has_written(pause)):
             sentences.append(finding.sentence)
             networks.sort(key=lambda each: each not in finding.networks)
@@ -271,21 +259,20 @@ def _describe_stalled_services(pause: Pause) -> list[Note]:
             sentences += _advise_without_obstacle(pause, networks, last_lines)
         if not pause.is_past and any(each.role == "links" and not has_ended(each) for each in pause.services):
             sentences.append(f"{format_command('fault list')} shows whether a fault that you have injected is still active.")
-    duration = replace(_describe_duration(pause), stalled_seconds=pause.seconds)
-    notes = [*describe_failures(errors, pause.names), duration, *map(make_run_note, sentences)]
+    yield from describe_failures(errors, pause.names)
+    yield from (_describe_duration(pause), *sentences)
     width = shutil.get_terminal_size((sys.maxsize, 0)).columns
-    table = build_service_table(networks, last_lines, width, has_obstacle=finding is not None)
-    return [*notes[:-1], replace(notes[-1], quote=tuple(last_lines.items()), table=table)]
+    yield from build_service_table(networks, last_lines, width, has_obstacle=finding is not None)
 
 
-def _describe_duration(pause: Pause) -> Note:
+def _describe_duration(pause: Pause) -> str:
     duration = format_duration(round(pause.seconds * 1e6))
     fact = f"{pause.file.name} has not grown for {duration}"
     if pause.is_past:
         fact = f"When the run was recorded, {pause.file.name} had not grown for {duration}"
     if pause.has_waiting_messages:
-        return make_run_note(f"{fact}.")
-    return make_run_note(f"{fact}, although clients {'ran' if pause.is_past else 'run'}.", problem=FILE_HAS_STOPPED)
+        return f"{fact}."
+    return f"{fact}, although clients {'ran' if pause.is_past else 'run'}."
 
 
 def _list_known_obstacles(pause: Pause, running: Sequence[ServiceState]) -> list[str]:

@@ -26,10 +26,9 @@ from votesync_cli.evidence.reading.stall import (
     has_finished_unwritten,
     is_running_client,
     list_stalled,
-    make_run_note,
 )
 from votesync_cli.evidence.runs.activity import measure_quiet_seconds
-from votesync_cli.notes import Note
+from votesync_cli.result import PagePart, join_parts
 
 _MAX_PATIENCE = 60.0  # seconds
 
@@ -46,7 +45,7 @@ class RunWatch:
         self._names = NodeNames.of_project(project)
         self._failures: Sequence[Failure] = ()  # those that were reported
         self._ended: set[_Identity] = set()  # those whose output was read
-        self._stall: Sequence[Note] = ()  # what was said about the current pause
+        self._stall: Sequence[PagePart] = ()  # what was said about the current pause
         self._is_unwritten = False  # the clients have finished without a message in the file
         self._read_at = -math.inf
         self._quiet_seconds = 0.0
@@ -63,7 +62,7 @@ class RunWatch:
         is_recent = any(abs(now - (each.ended_at or 0)) < STALL_SECONDS for each in services if each.role == "client")
         return is_recent and has_finished_unwritten(self._project, services)
 
-    def take_news(self, observed: Sequence[ServiceState], now: float, *, is_last: bool = False) -> list[Note]:
+    def take_news(self, observed: Sequence[ServiceState], now: float, *, is_last: bool = False) -> list[str]:
         """Return what has changed since the last call. `now` is in Unix seconds. With `is_last`, nothing is put off."""
         names = {service.name for service in self._project.services}
         services = [each for each in observed if each.service in names]
@@ -91,13 +90,13 @@ class RunWatch:
             self._stall = self._describe_stall(services, now)
             news += self._stall
             if self._stall and (outage := self.explain_outage()):
-                news.append(make_run_note(outage))
-        return news
+                news.append(outage)
+        return join_parts(news)
 
     def summarize(self, services: Sequence[ServiceState], now: float) -> list[str]:
         """Return the sentences about the failures that were reported, and the first one about a stall."""
         stall = self._describe_stall(services, now, reads_networks=False)[:1] if self._stall else []
-        return [note.sentence for note in (*describe_failures(self._failures, self._names), *stall)]
+        return [part for part in (*describe_failures(self._failures, self._names), *stall) if isinstance(part, str)]
 
     def _track_pause(self, services: Sequence[ServiceState], now: float) -> bool:
         """Note how long the file has not grown, and return whether it is time to look for the cause of a pause."""
@@ -134,21 +133,21 @@ class RunWatch:
             return 0.0
         return measure_quiet_seconds(self._project.output, services, now)
 
-    def _describe_stall(self, services: Sequence[ServiceState], now: float, *, reads_networks: bool = True) -> list[Note]:
+    def _describe_stall(self, services: Sequence[ServiceState], now: float, *, reads_networks: bool = True) -> list[PagePart]:
         project = self._project
         since = min((each.started_at or 0.0 for each in services), default=0.0)
         try:
             stalled = list_stalled(find_open_messages(project.shared_dir / HISTORY_DIR, since, now))
         except OSError as error:
-            return [make_run_note(f"The file does not grow, and {error.filename} cannot be read: {error.strerror}.")]
-        notes = list(describe_unanswered(stalled, self._names.session_noun))
+            return [f"The file does not grow, and {error.filename} cannot be read: {error.strerror}."]
+        notes: list[PagePart] = list(describe_unanswered(stalled, self._names.session_noun))
         if project.node_kind.is_built_in:
             return notes
         pause = Pause(
             project.output,
             self._measure_quiet_seconds(services, now),
             has_waiting_messages=bool(stalled),
-            has_failures=bool(self._failures),
+            failures=self._failures,
             services=services,
             read_output=cache(partial(read_output, self._engine, project)),
             names=self._names,

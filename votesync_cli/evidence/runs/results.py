@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from node_runtime.file_system import file_size
 from votesync_cli.advice import format_command, format_command_line
+from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.project.services import OUTPUT_FILE
 from votesync_cli.escapes import escape_text
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.prune import PruneCandidate
+from votesync_cli.evidence.runs.recorded_services import list_recorded_services
 from votesync_cli.evidence.runs.store import Run
 from votesync_cli.evidence.runs.verdicts import RunVerdict, read_verdict
 from votesync_cli.result import CommandResult, PagePart, Table, format_size
-from votesync_cli.verify.answers import FAILURES
+from votesync_cli.verify.decision import Conclusion
+from votesync_cli.verify.finding import FAILURES
 
 LARGE_TOTAL_BYTES = 2 * 1024**3  # if all runs together are larger, a note suggests pruning
 
@@ -26,6 +30,10 @@ _INTERNAL_KEYS = frozenset(
 )
 
 
+# The file of an open run and its services, as they are now; None if that is not known.
+Look = Callable[[Run], tuple[Path, Sequence[ServiceState]] | None]
+
+
 @dataclass(frozen=True, slots=True)
 class RunSummary:
     """A run in the list; `size` is in bytes on the disk."""
@@ -34,26 +42,46 @@ class RunSummary:
     verdict: RunVerdict
     size: int
     latest: bool
+    is_outdated: bool = False  # something has happened since the last result, or may have
 
     @classmethod
-    def from_run(cls, run: Run, newest: Run | None) -> RunSummary:
-        """Read the verdict and the size of a run from its directory."""
+    def from_run(cls, run: Run, newest: Run | None, look: Look) -> RunSummary:
+        """Read the verdict and the size of a run from its directory. Raises: OSError."""
         verdict = read_verdict(run.path)
-        return cls(run, verdict, store.disk_size(run.path), newest is not None and run.name == newest.name)
+        file = run.path / OUTPUT_FILE
+        is_current = verdict.is_current(run.path, file, min(run.size or 0, file_size(file)), list_recorded_services(run))
+        if verdict.conclusion and run.state == "open" and (present := look(run)):
+            file, services = present
+            is_current = verdict.is_current(run.path, file, file_size(file), services)
+        is_latest = newest is not None and run.name == newest.name
+        return cls(run, verdict, store.disk_size(run.path), is_latest, verdict.conclusion is not None and not is_current)
+
+    @property
+    def conclusion(self) -> Conclusion | None:
+        """The last result, if it still holds."""
+        return None if self.is_outdated else self.verdict.conclusion
 
     def cells(self) -> tuple[str, ...]:
         """Return the row of this run."""
         run = self.run
         messages = "-" if run.messages is None else f"{run.messages:,}"
         state = f"{run.state}*" if run.missing else run.state
-        result = self.verdict.result or "-"
+        no_result = "outdated" if self.is_outdated else "-"
+        result = self.conclusion.result if self.conclusion else no_result
         return (run.name, run.project, str(run.nodes), run.engine, state, messages, result, format_size(self.size))
 
     def to_json(self) -> dict[str, Any]:
         """Return the run as `runs --json` prints it."""
         facts = {key: value for key, value in self.run.to_json().items() if key not in _INTERNAL_KEYS}
-        words = {"verdict": self.verdict.result, "reason": self.verdict.conclusion and self.verdict.conclusion.reason}
-        return {**facts, "state": self.run.state, **words, "bytes": self.size, "latest": self.latest}
+        words = {"verdict": self.conclusion and self.conclusion.result, "reason": self.conclusion and self.conclusion.reason}
+        return {
+            **facts,
+            "state": self.run.state,
+            **words,
+            "is_outdated": self.is_outdated,
+            "bytes": self.size,
+            "latest": self.latest,
+        }
 
 
 def size_notice(directory: Path, limit: int = LARGE_TOTAL_BYTES) -> str:
@@ -76,6 +104,10 @@ def run_listing(directory: str, rows: Sequence[RunSummary]) -> CommandResult:
     notes = []
     if any(row.run.missing for row in rows):
         notes.append(f"* incomplete: see {format_command('runs show RUN')}")
+    if any(row.is_outdated for row in rows):
+        notes.append(
+            f"outdated: the run has changed since its last check. {format_command('verify --run RUN')} checks it again."
+        )
     notes += [f"`latest` refers to run {row.run.name}." for row in rows[:-1] if row.latest]
     columns = ("run", "project", "nodes", "engine", "state", "messages", "verdict", "size")
     table = Table(columns, tuple(row.cells() for row in rows), frozenset({"nodes", "messages", "size"}))
@@ -97,7 +129,7 @@ def run_details(
     verdict = summary.verdict
     head = f"Run {run.name} of project {run.project}: {run.nodes} nodes and {run.clients} clients on the {run.engine} engine."
     facts = [*_run_facts(run), *_up_option_facts(settings)]
-    facts.append(("verdict", _describe_verdict(summary, dict(files).get(OUTPUT_FILE))))
+    facts.append(("verdict", _describe_verdict(summary)))
     facts += [(name, escape_text(text)) for name, text in _verdict_facts(verdict)]  # an archive may be anybody's
     facts += [("user action", f"{action.get('verb')} {action.get('what')}") for action in actions]
     evidence = Table(("evidence", "files", "bytes"), tuple(_evidence_rows(files)), frozenset({"files", "bytes"}))
@@ -147,15 +179,12 @@ def _up_option_facts(settings: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
         yield "up options", ", ".join(f"{name}={value}" for name, value in options.items())
 
 
-def _describe_verdict(summary: RunSummary, file_size: int | None) -> str:
+def _describe_verdict(summary: RunSummary) -> str:
     verdict = summary.verdict
-    if not verdict.to_json():
+    if verdict.conclusion is None:
         return f"none: run {format_command('verify')}"
-    text = f"{verdict.result}, by {verdict.by} at {verdict.at}"
-    checked_size = next((row["size"] for row in verdict.verify if "size" in row), None)
-    if checked_size is not None and file_size not in (None, checked_size):
-        return f"{text}, when the file had {checked_size:,} bytes"
-    return text
+    text = f"{verdict.conclusion.result}, by {verdict.by} at {verdict.at}"
+    return f"outdated: the run has changed since it was {text}" if summary.is_outdated else text
 
 
 def _verdict_facts(verdict: RunVerdict) -> Iterator[tuple[str, str]]:
@@ -169,7 +198,8 @@ def _verdict_facts(verdict: RunVerdict) -> Iterator[tuple[str, str]]:
     last = next((row for row in verdict.chaos if "seed" in row), None)
     if last is not None:
         yield "chaos", f"{last.get('verdict')}: seed {last['seed']}, {last.get('faults')} faults in {last.get('seconds')} s"
-    yield from (("chaos found", finding.text) for finding in verdict.observations if finding.answer in FAILURES)
+    findings = (finding for test in verdict.read_facts().tests for finding in test.findings)
+    yield from (("chaos found", finding.text) for finding in findings if finding.answer in FAILURES)
 
 
 def _evidence_rows(files: Sequence[tuple[str, int]]) -> Iterator[tuple[str, ...]]:

@@ -67,7 +67,7 @@ SERVICE_FIELDS: dict[str, Callable[[Any], object]] = {
     "restarts": lambda count: int(count or 0),
     "log_offset": lambda size: int(size or 0),
 }
-_PARSERS: dict[str, Callable[[Any], object]] = {  # for `run.json`; importing msgspec would slow down `up` and `kill`
+_PARSERS: dict[str, Callable[[Any], Any]] = {  # for `run.json`; importing msgspec would slow down `up` and `kill`
     **dict.fromkeys(("started", "kept", "ended"), lambda text: datetime.fromisoformat(text).astimezone(UTC)),
     **dict.fromkeys(("missing", "chaos", "cut_logs"), lambda names: tuple(map(str, names))),
     "histories": lambda sizes: {name: int(size) for name, size in sizes.items()},

@@ -14,8 +14,9 @@ from typing import Any
 from votesync_cli.cluster.project.node_kinds import infer_kind_from_files
 from votesync_cli.cluster.project.spec import node_service_name, parse_node_service_name
 from votesync_cli.debug_log import suppress_and_log
-from votesync_cli.verify.answers import Answer, Code, Finding, Question, Reply, read_answers
-from votesync_cli.verify.conclusion import decide
+from votesync_cli.evidence.runs.starts import Start
+from votesync_cli.verify.decision import Answer, decide, read_answers
+from votesync_cli.verify.finding import Code, Finding, Question, Reply
 
 Record = dict[str, Any]
 Step = Callable[[Record, Path], None]  # changes a record, and may read the directory of its run
@@ -27,7 +28,7 @@ def upgrade_record(name: str, record: Record, run: Path) -> Record:
     A step that meets a damaged value is left out. The reader of the record decides what the damage means.
     """
     for step in _STEPS[name]:
-        with suppress_and_log(AttributeError, KeyError, TypeError, ValueError):
+        with suppress_and_log(AttributeError, KeyError, OSError, TypeError, ValueError):
             step(record, run)
     return record
 
@@ -118,9 +119,39 @@ def _convert_result(record: Record, _run: Path) -> None:
     if totals.get("failed_clients") or (totals["verdict"] == "FAIL" and not any(each.answer is Reply.NO for each in found)):
         code = Code.CRASH if totals.get("failed_clients") else Code.BROKEN_RULE
     text = f"an earlier release said: {old.get('heading') or totals['verdict']}"
-    conclusion = decide([*found, Finding.of(Question.RUNS, code, text)], [Question.RUNS])
+    conclusion = decide([*found, Finding(Question.RUNS, code, text)], [Question.RUNS])
     record["conclusion"] = conclusion.to_json() | {"idle_nodes": old.get("idle_nodes", [])}
     record["observations"] = [finding.to_json() for finding in seen]
+
+
+def _collect_facts(record: Record, run: Path) -> None:
+    """Up to 0.20.0, the facts were spread over the last result, the rows of the rules, and the findings of `chaos`."""
+    if record.get("format", 2) != 2:
+        return
+    conclusion = record.get("conclusion") or {}
+    size = next((row["size"] for row in _list_rows(record, "verify") if "size" in row), 0)
+    end = {"size": size, "digest": Start.at(run / "output.txt", size).digest}
+    failed = (row for row in _list_rows(record, "verify") if row.get("status") == "FAIL" and "rule" in row)
+    facts = record["facts"] = {"broken_rules": [{"row": row, "sha256": record.get("sha256", "")} for row in failed]}
+    error_times = {node["name"]: 1.0 for node in conclusion.get("idle_nodes", ()) if node.get("error_lines")}
+    if error_times or record.get("expected_messages"):
+        facts["file_states"] = [end | {"error_times": error_times, "expected": record.get("expected_messages", 0)}]
+    if findings := record.get("observations"):
+        turns = dict(record.get("turns", {}))
+        if turns.get("seen", 0) != record.get("expected_messages"):  # a first content counted only if that gave this number
+            turns["seen"] = turns.get("seen", 0) + turns.get("first_contents", 0)
+        excuses = ("see above" for each in findings if each["code"] == "side-effect")
+        test = {
+            "findings": findings,
+            "turns": turns,
+            "ended_at": record.get("observed_at", 0),
+            "crash_excuse": next(excuses, ""),
+        }
+        has_passed = any((each["question"], each["answer"]) == ("keeps_running", "yes") for each in findings)
+        tested = _find_totals(record, "chaos").get("under_load", 0)
+        facts["tests"] = [end | test | {"ending": "writing", "noun": "fault", "tested": tested, "stops_run": has_passed}]
+    if conclusion.get("reason") in ("cannot-write", "still-running"):
+        record["stamp"] = "outdated"
 
 
 def _list_observations(chaos: Record) -> Iterator[Finding]:
@@ -129,7 +160,7 @@ def _list_observations(chaos: Record) -> Iterator[Finding]:
     yield from map(_convert_answer, writers)
     for text in chaos.get("wrong", ()):
         if " violates " not in text and not any(text in each.evidence for each in writers):
-            yield Finding.of(Question.RUNS, Code.CRASH if "exited unexpectedly" in text else Code.HANG, text.rstrip("."))
+            yield Finding(Question.RUNS, Code.CRASH if "exited unexpectedly" in text else Code.HANG, text.rstrip("."))
 
 
 def _convert_answer(answer: Answer) -> Finding:
@@ -137,7 +168,7 @@ def _convert_answer(answer: Answer) -> Finding:
     if answer.question is Question.RUNS and "crashed" in answer.evidence:
         no = Code.CRASH
     codes = {Reply.NO: no, Reply.PROBABLY_NOT: doubt, Reply.NOT_TESTED: Code.NO_EVIDENCE, Reply.YES: Code.PASSED}
-    return Finding.of(answer.question, codes[answer.answer], answer.evidence)
+    return Finding(answer.question, codes[answer.answer], answer.evidence)
 
 
 def _list_rows(record: Record, command: str) -> list[Record]:
@@ -152,5 +183,5 @@ def _find_totals(record: Record, command: str) -> Record:
 # The steps for each file. A step sees the results of those before it, so a new one goes to the end.
 _STEPS: dict[str, Sequence[Step]] = {
     "run.json": (_add_cut_logs, _add_node_kind, _add_services),
-    "verdict.json": (_mark_rows_of_grade, _add_conclusion, _convert_result),
+    "verdict.json": (_mark_rows_of_grade, _add_conclusion, _convert_result, _collect_facts),
 }

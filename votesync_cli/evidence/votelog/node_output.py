@@ -8,7 +8,8 @@ from dataclasses import dataclass, replace
 
 from node_runtime.protocol import votelog
 from votesync_cli.cluster.project.node_names import NUMBERED
-from votesync_cli.printed_errors import LAST_LINES, LINE_LENGTH, TRACEBACK, PrintedError, find_error
+from votesync_cli.printed_errors import LAST_LINES, TRACEBACK, PrintedError, find_error
+from votesync_cli.printed_errors import escape_for_terminal as escape_for_terminal
 from votesync_cli.sections.markers import is_section_marker
 
 # Empty lines, and what Python's servers print for each request and around a traceback.
@@ -57,12 +58,6 @@ def list_own_lines(lines: Sequence[str]) -> list[int]:
         elif not (_ROUTINE_LINE.search(line) or is_section_marker(line)) and votelog.decode(line) is None:
             own.append(index)
     return own
-
-
-def escape_for_terminal(text: str) -> str:
-    """Shorten a line of a node, and escape whatever a terminal would interpret."""
-    shown = "".join(char if char.isprintable() else repr(char)[1:-1] for char in text[:LINE_LENGTH].expandtabs(4))
-    return shown if len(text) <= LINE_LENGTH else f"{shown}…"
 
 
 def describe_failure(outputs: Mapping[int, NodeOutput], involved: Iterable[int]) -> str:

@@ -13,9 +13,9 @@ from votesync_cli.lab.grade.judge import TEXT_PROTOCOL_REASON, Grade, PromiseGra
 from votesync_cli.lab.grade.promises import MINORITY, NO_DUPLICATE, PROMISES, REPORT_ORDER
 from votesync_cli.lab.grade.scenarios import RAFT_BUGS, SCENARIOS, list_scenarios_testing
 from votesync_cli.lab.grade.setup import GradeSetup
-from votesync_cli.verify.answers import Code, Reply
-from votesync_cli.verify.conclusion import Result
-from votesync_cli.verify.findings import join_names
+from votesync_cli.verify.decision import Result
+from votesync_cli.verify.finding import Code, Reply
+from votesync_cli.verify.quoting import join_names
 
 CONTRACT = "contract"  # the name of the check that precedes the scenarios
 SILENT_NODES_NOTE = "The nodes never exchanged a message over the addresses in PEERS, so their coordination was not tested."

@@ -15,7 +15,7 @@ from votesync_cli.lab.grade.promises import PROMISES, REPORT_ORDER
 from votesync_cli.lab.grade.scenarios import SCENARIOS
 from votesync_cli.lab.grade.setup import DEFAULT_NODES, DEFAULT_TIMEOUT, GradeSetup
 from votesync_cli.result import FileContent, PagePart, Quote, Table, plural
-from votesync_cli.verify.findings import join_names as list_of
+from votesync_cli.verify.quoting import join_names as list_of
 
 CONTRACT_TITLE = "The node keeps the contract"
 

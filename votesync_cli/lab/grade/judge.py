@@ -27,8 +27,7 @@ from votesync_cli.lab.grade.failure_report import (
 from votesync_cli.lab.grade.stall import EARLY_ANSWER_HINT, MORE_TIME_HINT, Stall
 from votesync_cli.lab.grade.trial import PhaseOutcome, Trial, TrialMessage, WrongLastSeq
 from votesync_cli.sections.reader import find_overlaps
-from votesync_cli.verify.summary import describe_report
-from votesync_cli.verify.verdict import Status, Verdict
+from votesync_cli.verify.verdict import Status, Verdict, describe_report
 
 TEXT_PROTOCOL_REASON = "the text protocol cannot show it"
 STALLED_CONTEST_REASON = "the nodes stopped making progress when all of them wanted to write at once"

@@ -4,22 +4,22 @@ from __future__ import annotations
 
 import shutil
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.project_files import copy_file
 from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.runs.verdicts import RunVerdict, make_failure_row, write_verdict
+from votesync_cli.evidence.runs.verdicts import Row, update_verdict
 from votesync_cli.lab.grade.card import ScoreCard
 from votesync_cli.lab.grade.failure_report import FailureReport
 from votesync_cli.lab.grade.promises import RULES
 from votesync_cli.lab.testbed import TemporaryCluster
-from votesync_cli.verify.answers import Finding
-from votesync_cli.verify.conclusion import NEEDS_MESSAGES, decide
+from votesync_cli.verify.decision import decide
+from votesync_cli.verify.finding import Finding
+from votesync_cli.verify.stored_facts import BrokenRule, StoredFacts
 from votesync_cli.verify.verdict import Report
 
 
@@ -43,10 +43,7 @@ class RunStore:
                 rows = _verdict_rows(report, broken)
                 if origin:
                     rows[-1]["origin_mono"] = origin
-                failures = [Finding.of_broken_rule(row["rule"], row["detail"]) for row in rows if row.get("status") == "FAIL"]
-                conclusion = decide([*failures, *(report.conclusion.findings if report else ())], NEEDS_MESSAGES)
-                verdict = RunVerdict().with_rules(rows).with_conclusion(conclusion, "grade", store.now())
-                write_verdict(run.path, verdict, [cluster.directory])
+                save_failures(run.path, rows, report.conclusion.findings if report else (), [cluster.directory])
                 return Path(shutil.move(run.path, tempfile.mkdtemp(dir=self._scratch), copy_function=copy_file))
         return None
 
@@ -59,6 +56,20 @@ class RunStore:
                 project_files.ensure_state_dir(runs.parent)
                 kept[source] = project_files.relative_to_cwd(_move_run(source, runs))
         return replace(card, played=tuple(replace(played, run=kept.get(played.run)) for played in card.played))
+
+
+def save_failures(run: Path, rows: Sequence[Row], findings: Iterable[Finding] = (), private: Iterable[Path] = ()) -> None:
+    """Store the failed rules among these rows of `verify --json` as the facts of a run, and as its result."""
+    failed = [row for row in rows if row.get("status") == "FAIL"]
+    conclusion = decide([*(Finding.of_broken_rule(row["rule"], row["detail"]) for row in failed), *findings], ())
+    facts = StoredFacts(broken_rules=tuple(map(BrokenRule, failed)))
+    update_verdict(run, lambda verdict: verdict.add_facts(facts).with_result(conclusion, "grade", rows), private)
+
+
+def make_failure_row(rule: str, what: str, moment: int | None = None) -> Row:
+    """Return the row for a failure that was seen while the nodes ran. `moment` is on the monotonic clock."""
+    example = {"what": what, "places": [], "votes": [{"mono": moment}] if moment else []}
+    return {"rule": rule, "status": "FAIL", "detail": what, "violations": 1, "counterexample": example, "found_by": "grade"}
 
 
 def _move_run(source: Path, runs: Path) -> Path:
@@ -75,7 +86,7 @@ def _move_run(source: Path, runs: Path) -> Path:
     return target
 
 
-def _verdict_rows(report: Report | None, broken: Mapping[str, FailureReport]) -> list[dict[str, Any]]:
+def _verdict_rows(report: Report | None, broken: Mapping[str, FailureReport]) -> list[Row]:
     """Return the rows of `verify --json`, with a failed rule for each broken promise that `verify` cannot see."""
     rows = list(report.to_json()) if report is not None else [{}]
     summary = rows.pop()
@@ -83,7 +94,7 @@ def _verdict_rows(report: Report | None, broken: Mapping[str, FailureReport]) ->
     for promise, failure_report in broken.items():
         if set(RULES.get(promise, ())).isdisjoint(failed):
             rows = [row for row in rows if row["rule"] != promise]
-            rows.append(make_failure_row(promise, failure_report.what, "grade", failure_report.moment))
+            rows.append(make_failure_row(promise, failure_report.what, failure_report.moment))
     # The nodes may have written more before the run was recorded, so a later check need not find these failures again.
     rows = [row | {"found_by": "grade"} if row["status"] == "FAIL" else row for row in rows]
     return [*rows, summary]

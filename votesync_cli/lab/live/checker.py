@@ -19,8 +19,8 @@ from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.lab.live.hub import EventHub
 from votesync_cli.lab.live.runner import CommandCancelled
 from votesync_cli.lab.live.watch import ClusterWatcher
-from votesync_cli.verify.answers import Code
-from votesync_cli.verify.conclusion import Result
+from votesync_cli.verify.decision import Result
+from votesync_cli.verify.finding import Code
 from votesync_cli.views.timeline.page import describe_verdict
 
 POLL_INTERVAL = 0.5  # seconds

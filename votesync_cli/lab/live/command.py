@@ -99,7 +99,7 @@ def render_recorded_page(global_options: GlobalOptions, run: Path) -> str:
     """Return the page of a recorded run. Raises: VotesyncError."""
     with open_run_evidence(global_options, find_evidence_source(global_options, run)) as case:
         reader = RunReader(case)
-        return "".join(render_whole_run(reader, reader.index_votes(), reader.read_saved_verdict()))
+        return "".join(render_whole_run(reader, reader.index_votes(), reader.evidence.read_result()))
 
 
 def _announce(global_options: GlobalOptions, own_url: str, guest_url: str | None, browser_url: str) -> None:

@@ -19,7 +19,7 @@ from votesync_cli.cluster.engines.base import ACTIVE_STATES, ServiceState
 from votesync_cli.cluster.engines.cluster_id import record_cluster_id
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.errors import BuildFailed, VotesyncError
+from votesync_cli.errors import BuildFailed, EnvironmentFault, VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.progress import print_note
 
@@ -49,7 +49,8 @@ def record_failed_update(project: ComposeProject) -> Iterator[None]:
     try:
         yield
     except VotesyncError as error:
-        record_update(project, error)
+        if isinstance(error, BuildFailed) or not isinstance(error, EnvironmentFault):  # a full disk says nothing about the code
+            record_update(project, error)
         raise
     record_update(project, None)
 

@@ -30,11 +30,11 @@ from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import CommandFailed, TimedOut, VotesyncError
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.evidence.runs.activity import observe_activity
-from votesync_cli.notes import format_quote
 from votesync_cli.operations.saving import create_service_files
 from votesync_cli.operations.sidecars import warn_of_sidecars
 from votesync_cli.operations.up.backend import Backend, UpOptions
 from votesync_cli.progress import print_note, print_progress, report_activity
+from votesync_cli.result import format_quote
 
 if TYPE_CHECKING:
     from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool

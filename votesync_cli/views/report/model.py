@@ -19,10 +19,9 @@ from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.outages import find_outages
 from votesync_cli.evidence.votelog.recording import ManualAction, Recording
 from votesync_cli.evidence.votelog.vote_stats import VoteStats
-from votesync_cli.notes import Note
-from votesync_cli.verify.answers import Question, Reply
+from votesync_cli.verify.finding import Question, Reply
 from votesync_cli.verify.promises import RULES
-from votesync_cli.verify.verdict import Report, add_notes
+from votesync_cli.verify.verdict import Report
 from votesync_cli.views.report.clients import ClientStats, ClientSummary, Overtaking
 from votesync_cli.views.report.event_rows import EventRow, event_rows, manual_action_rows
 from votesync_cli.views.report.highlights import Highlight, draw_highlights, find_highlights
@@ -138,12 +137,12 @@ class RunReport:
         writers = self.verdict.conclusion.get_reply(Question.WRITERS)
         omitted = BUILT_IN_RULES if writers is Reply.NOT_TESTED else {*BUILT_IN_RULES, "one-writer"}
         applicable = (row for row in self.verdict.verdicts if row.rule not in omitted or row not in unchecked)
-        return add_notes(replace(self.verdict, verdicts=tuple(applicable)), Note(NO_VOTES_NOTE))
+        return replace(self.verdict, verdicts=tuple(applicable)).add_remarks(NO_VOTES_NOTE)
 
     @property
     def messages(self) -> int:
         """The messages in the file, or else in the vote logs, or else those acknowledged to clients."""
-        if self.verdict is not None:
+        if self.verdict is not None and self.verdict.verdicts:
             return self.verdict.blocks
         written = sum(round_.messages for round_ in self.votes.rounds if round_.state == "written")
         return written or sum(row.acked for row in self.clients or ())

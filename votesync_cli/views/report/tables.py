@@ -15,7 +15,7 @@ from typing import NamedTuple
 from votesync_cli.evidence.votelog.recording import session_sort_key
 from votesync_cli.evidence.votelog.text import format_duration, format_round_duration
 from votesync_cli.result import PagePart, Quote, Table, plural
-from votesync_cli.verify.conclusion import Result
+from votesync_cli.verify.decision import Result
 from votesync_cli.verify.promises import promise_of
 from votesync_cli.verify.verdict import Status, Verdict, show_answers, show_finding_lines
 from votesync_cli.views.report.clients import ClientStats, Overtaken
@@ -72,7 +72,7 @@ def get_next_step(model: RunReport) -> str:
 
 def list_last_steps(model: RunReport) -> list[PagePart]:
     """Return a sentence and the quoted steps for each finding of the slow test."""
-    return list(show_finding_lines(model.verdict.conclusion)) if model.verdict else []
+    return list(show_finding_lines(model.verdict.conclusion.findings)) if model.verdict else []
 
 
 def list_answer_tables(model: RunReport) -> tuple[Table, ...]:

@@ -22,8 +22,8 @@ from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.rounds import ROUND
 from votesync_cli.evidence.votelog.stream import Selection
 from votesync_cli.jsonlines import pick_attributes
-from votesync_cli.notes import format_quote
 from votesync_cli.progress import format_note, print_note
+from votesync_cli.result import format_quote
 from votesync_cli.sections.markers import Marker, find_markers
 from votesync_cli.sections.reader import CriticalSection, SectionFollower
 

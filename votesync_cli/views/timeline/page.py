@@ -20,8 +20,7 @@ from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.text import shorten_text
 from votesync_cli.evidence.votelog.timing import RoundSpan
 from votesync_cli.jsonlines import parse_json_object
-from votesync_cli.verify.answers import build_answer_table
-from votesync_cli.verify.conclusion import read_conclusion
+from votesync_cli.verify.decision import build_answer_table, read_conclusion
 from votesync_cli.views.timeline.diagram import ARROW_KINDS, Arrow, Bar, DiagramPoint, Timeline
 from votesync_cli.views.timeline.modules import join_modules
 
@@ -31,7 +30,7 @@ MAX_LAST_LINES = 20  # of each node
 ROW_MESSAGES = 10  # the index of the messages in the row of a round
 SAME_REPAIR_US = 200_000  # events of one node that are closer than this belong to one repair
 NOT_CHECKED_VERDICT = {"verdict": "", "text": "Not checked yet: votesync verify", "rules": []}
-OUTDATED_VERDICT: dict[str, Any] = {"verdict": "", "text": "The file has grown since its last check: votesync verify"}
+OUTDATED_VERDICT: dict[str, Any] = {"verdict": "", "text": "The run has changed since its last check: votesync verify"}
 
 
 class ShownMessage(NamedTuple):

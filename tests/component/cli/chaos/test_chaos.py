@@ -157,7 +157,7 @@ def test_an_unexpected_node_exit_is_recorded_and_a_finished_client_is_restarted(
     engine._call("exit", "client_2", "exited", 0)
     engine.calls.clear()
     chaos.execute()
-    assert chaos.unexpected_exits == {"cluster_sync_1": "cluster_sync_1 exited unexpectedly with exit code 1"}
+    assert chaos.unexpected_exits == {"cluster_sync_1": "cluster_sync_1 exited with exit code 1"}
     assert engine.calls == ["start client_2"]
 
 

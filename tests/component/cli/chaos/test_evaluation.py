@@ -14,7 +14,7 @@ from votesync_cli.chaos.results import Counts, FaultRecord
 from votesync_cli.cluster.project.node_kinds import LINKED
 from votesync_cli.cluster.project.services import BUILT_IN
 from votesync_cli.errors import CommandFailed
-from votesync_cli.verify.verdict import Counterexample, Report, Status, Verdict
+from votesync_cli.verify.verdict import CheckedFile, Counterexample, Status, Verdict
 
 pytestmark = pytest.mark.smoke
 
@@ -213,7 +213,7 @@ def test_the_timeline_has_each_notable_event_once(events, nodes):
 
 
 def make_report(*verdicts):
-    return Report("file", size=1, blocks=1, rounds=1, sessions=1, seconds=0.0, verdicts=verdicts)
+    return CheckedFile("file", size=1, blocks=1, rounds=1, sessions=1, seconds=0.0, verdicts=verdicts)
 
 
 def test_the_timeline_marks_the_votes_that_show_a_violation():

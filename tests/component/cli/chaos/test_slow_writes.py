@@ -18,8 +18,8 @@ from votesync_cli.chaos.lease import Lease
 from votesync_cli.cluster.engines.local.engine import LocalEngine
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.operations.up import steps
-from votesync_cli.verify.answers import Question
-from votesync_cli.verify.conclusion import read_conclusion
+from votesync_cli.verify.decision import read_conclusion
+from votesync_cli.verify.finding import Question
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="only Linux has leases")
 VARIABLES = {"BIND": "0.0.0.0", "PORT": "5000", "CLUSTER_PORT": "6000", "SHARED_DIR": "/shared", "PEERS": "0=a:6000,1=b:6000"}

@@ -123,7 +123,16 @@ def test_a_client_that_chaos_saw_left_behind_does_not_pass_verify_by_exiting_wit
     solution.project.output.write_bytes(before)
     solution.text = before + file_of([ROUNDS[6][:1]])
     assert "the file grew without a message of client 1" in solution.judge(code=3)["answers"][0]["evidence"]
-    assert solution.verify(code=3)["reason"] == "no-evidence"
+    assert solution.verify(code=3)["reason"] == "done-or-hangs"
+
+
+def test_a_hang_that_chaos_has_proven_stays_after_the_nodes_have_gone_on(solution):
+    solution.project.output.write_bytes(TEN_MESSAGES)
+    solution.text = TEN_MESSAGES + OPEN_ROUND
+    assert solution.judge(code=1)["reason"] == "hang"
+    solution.text = file_of(good_rounds(6, sessions=2))
+    solution.write_file(solution.project)
+    assert solution.verify(code=1)["sentence"].startswith("FAIL: the run hung earlier, within a round")
 
 
 @pytest.mark.parametrize("text", [ONE_NAME, ONE_WRITER], ids=["two writers", "one writer"])
@@ -203,7 +212,7 @@ def test_nodes_may_exit_after_their_last_round(solution):
 def test_a_node_that_crashes_after_a_pause_fails(solution):
     solution.text = TEN_MESSAGES
     solution.exits = {"node0": 1}
-    assert solution.judge(code=1)["sentence"] == "FAIL: node0 exited unexpectedly with exit code 1."
+    assert solution.judge(code=1)["sentence"] == "FAIL: node0 crashed."
 
 
 def test_a_crash_is_not_also_called_a_stall(solution):
@@ -296,7 +305,7 @@ def test_a_download_that_has_delayed_the_slow_test_is_named_with_its_remedy(solu
     solution.containers = SimpleNamespace(has_image=lambda _: False, run_tracer=refuse_tracer)
     verdict = solution.judge("--kinds", "slow", "--for", "0.1s", code=3)
     assert verdict["reason"] == "too-little-load"
-    assert "The test had to wait for the download of an image. Add --fresh" in verdict["sentence"]
+    assert "The test had to wait for the download of an image. Add --fresh" in verdict["next_step"]
 
 
 def test_a_file_without_any_separator_is_tested_and_differs_only_in_its_format(solution):

@@ -25,12 +25,12 @@ from votesync_cli.cluster.project.declared_file import IGNORED_NOTE
 from votesync_cli.errors import UsageError
 from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.runs import recorder
-from votesync_cli.operations.run_outcome import gather_facts
+from votesync_cli.operations.next_steps import Request
+from votesync_cli.operations.run_outcome import conclude_run
 from votesync_cli.operations.saving import create_service_files
 from votesync_cli.operations.verification import check_run
-from votesync_cli.verify.answers import TurnCount
-from votesync_cli.verify.outcome import decide_outcome
-from votesync_cli.verify.run_facts import ChaosFacts
+from votesync_cli.verify.finding import Code, on_writers
+from votesync_cli.verify.stored_facts import ChaosFacts, TurnCount
 
 WRITER = {"image": "peer", "volumes": ["./data:/data"]}
 NODES = {"a": WRITER, "b": WRITER}
@@ -283,11 +283,11 @@ def test_another_format_at_the_usual_path_fails_with_the_line_that_declares_it(t
     assert line not in lab.run("verify", code=3 if is_advised else 1)
 
 
-def test_too_few_lines_are_only_a_doubt_if_the_nodes_may_rewrite_them(lab):
+def test_too_few_lines_are_not_tested_if_the_nodes_may_rewrite_them(lab):
     lab.project.output.write_bytes(b"line\n" * 12)
     lab.change_all(state="exited", exit_code=0, may_finish=True)
     said = lab.run("verify", "--messages", "20", code=3)
-    assert "Every message, once? probably not the nodes wrote 12 lines, and 20 were expected" in said
+    assert "Every message, once? not tested the nodes wrote 12 lines, and 20 were expected" in said
 
 
 def test_the_report_shows_the_lines_as_text_and_counts_no_messages(lab):
@@ -353,9 +353,9 @@ def test_wait_fails_if_a_node_has(lab):
 )
 def test_the_slow_test_passes_nodes_that_need_not_exit(lab, ending, writes, expected, code, reason):
     lab.project.output.write_bytes(b"line\n" * 12)
-    chaos = ChaosFacts(ending, "delay", writes, minimum=10, required_delays=5, tested_writes=writes, delays_writes=True)
-    facts = gather_facts(*check_run(find_project_evidence(lab.project, lab)))
-    conclusion = decide_outcome(facts._replace(chaos=chaos, expected_messages=expected, turns=TurnCount(writes)))
+    writers = on_writers(Code.PASSED if writes > 5 else Code.TOO_LITTLE_LOAD, f"{writes} writes were tested")
+    test = ChaosFacts(ending, "delay", writes, findings=(writers,), delays_writes=True, turns=TurnCount(writes))
+    conclusion = conclude_run(check_run(find_project_evidence(lab.project, lab)), Request(expected), test=test).conclusion
     assert (conclusion.result.exit_code, conclusion.reason) == (code, reason)
 
 
@@ -379,4 +379,4 @@ def test_the_step_after_a_failed_start_keeps_the_file(lab):
     lab.services.clear()
     lab.project.paths.root.mkdir(exist_ok=True)
     lab.project.paths.locate_rollback_log(lab.project.name).write_text("votesync: The build has failed.\n", "utf-8")
-    assert verify(lab, code=1)["next_step"] == "Then start the project again:\n  votesync up"
+    assert verify(lab, code=1)["next_step"] == "To begin a new run:\n  votesync down\n  votesync up"

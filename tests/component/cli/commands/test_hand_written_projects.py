@@ -24,7 +24,7 @@ def write_project(directory, compose):
         (COMPOSE + NODE.format("client_1", 1), "ID 1 is already used"),
         (COMPOSE.replace("ID: ", "ID: node"), "its ID is 'node1'"),
         ("include: [nodes.yml]\n", "`include`"),
-        (COMPOSE.replace(":/shared", ":/app/shared"), "Mutual exclusion was not checked"),
+        (COMPOSE.replace(":/shared", ":/app/shared"), "The ENTER and LEAVE lines were not checked"),
     ],
 )
 def test_verify_says_what_it_cannot_check_and_blames_nobody(tmp_path, compose, note):

@@ -15,11 +15,13 @@ from tests.support.printing_nodes import NODE, ROUNDS, TRACEBACK, start_project
 from tests.support.stored_verdicts import store_failure, store_observations
 from tests.support.verify_builders import blocks, file_of
 from votesync_cli.cluster.engines.base import ServiceState
+from votesync_cli.cluster.project.file_set import NoRoom
 from votesync_cli.errors import BuildFailed, CommandFailed, UsageError
 from votesync_cli.evidence.reading import networks
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.runs.starts import Start
-from votesync_cli.verify.answers import TITLES, Code, Finding, Question, read_answers
+from votesync_cli.verify.decision import TITLES, read_answers
+from votesync_cli.verify.finding import Code, Finding, Question
 from votesync_cli.views.timeline.page import describe_verdict
 
 CLIENT = "  client{0}: {{image: a, x-votesync: {{role: client}}}}\n"
@@ -134,7 +136,7 @@ def test_every_display_has_the_same_result_and_next_step(lab, content, states, c
     piped = votesync(lab.project.directory, "verify", code=code).stdout
     for display in map(simplify, (show(lab, code=code), piped, show(lab, "report"))):
         assert words in display
-        assert ADVICE not in display, "starting over would give the same result"
+        assert ADVICE not in display or reason == "stopped", "starting over would give the same result"
         assert ending in display
         for answer in read_answers(totals["answers"]):
             assert simplify(f"{TITLES[answer.question]} {answer.answer} {answer.evidence}") in display
@@ -157,7 +159,9 @@ def test_the_json_needs_nothing_from_stderr(lab):
 def observe_two_writers(lab):
     """Store what the slow test keeps with a run in which it has seen two writers."""
     steps = [("0.10 s node0", "opened the file"), ("0.25 s node1", "wrote <b>`x`")]
-    finding = Finding.of(Question.WRITERS, Code.TWO_WRITERS, "node1 wrote while node0 was held", steps)
+    finding = Finding(
+        Question.WRITERS, Code.TWO_WRITERS, "node1 wrote while node0 was held", steps, "The last steps of the two nodes were:"
+    )
     store_observations(store.current_run(lab.project).path, finding)
 
 
@@ -266,7 +270,7 @@ def test_strict_needs_the_test_with_slow_nodes(lab):
     lab.project.output.write_bytes(GOOD)
     said = lab.run("verify", "--strict", code=3)
     assert "INCONCLUSIVE: two writers show only in the test with slow nodes" in said
-    assert said.endswith("votesync chaos --kinds slow --fresh")
+    assert said.endswith("votesync chaos --kinds slow --fresh Then check again: votesync verify --strict")
 
 
 def test_idle_clients_pass_once_the_number_of_messages_is_known(lab):
@@ -294,10 +298,10 @@ def test_a_hang_after_an_error_shows_the_user_s_frames_instead_of_the_table(lab)
     set_up_run(lab, GOOD, RUNNING)
     frame = ['  File "/usr/lib/python3.12/threading.py", line 1075, in _bootstrap_inner', "    self.run()"]
     lab.printed["node1"] = ["Exception in thread Thread-1 (serve):", TRACEBACK[0], *frame, *TRACEBACK[1:]]
-    lines = [re.sub(r"\d+s,", "100s,", line) for line in list_lines(lab, 3)]
+    lines = list_lines(lab, 3)
     assert lines[lines.index("") - 5 : lines.index("")] == [
+        "An uncaught error ended a thread or a task of node 1.",
         "Node 1 printed NameError: name 'x' is not defined",
-        "output.txt has not grown for 100s, although clients run.",
         "  node1 | Traceback (most recent call last):",
         '  node1 |   File "node.py", line 3',
         "  node1 | NameError: name 'x' is not defined",
@@ -324,7 +328,7 @@ def test_a_wrong_separator_does_not_hide_an_unsorted_round(lab):
 def test_a_dead_thread_is_not_hidden_by_clients_that_have_finished(lab):
     lab.project.output.write_bytes(GOOD)
     lab.printed["node1"] = ["Exception in thread Thread-1 (serve):", *TRACEBACK]
-    assert "Starts and runs? probably not a node has had an uncaught error" in show(lab, code=3)
+    assert "Starts and runs? probably not node1 had an uncaught error" in show(lab, code=3)
     assert read_totals(lab, 3)["reason"] == "traceback"
 
 
@@ -358,6 +362,14 @@ def test_after_an_edit_that_up_refuses_nothing_is_tested(lab):
     lab.run("up", "--fresh", code=2)
     assert show(lab, code=1).startswith("FAIL: the last start failed before any new code ran")
     assert read_totals(lab, 1)["reason"] == "failed-start"
+
+
+@pytest.mark.parametrize("command", ["up", "up --fresh"])
+def test_a_start_that_is_refused_for_lack_of_room_leaves_the_result_as_it_was(lab, command):
+    lab.project.output.write_bytes(GOOD)
+    let_build_raise(lab, NoRoom("There is no room for a copy.", "Free some space."))
+    assert "There is no room" in lab.run(*command.split(), code=4)
+    assert read_totals(lab, 0)["reason"] == "passed"
 
 
 def test_after_an_edit_that_leaves_no_node_nothing_is_tested(lab):
@@ -461,10 +473,10 @@ def test_an_interrupted_build_is_no_fail(lab):
     assert read_totals(lab, 0)["reason"] == "passed"
 
 
-def test_a_stored_failure_fails_the_run_but_is_only_mentioned_for_the_file(lab):
+def test_a_stored_failure_fails_every_later_check_of_the_run(lab):
     lab.project.output.write_bytes(GOOD)
     store_failure(store.current_run(lab.project).path, "no-loss", "lost")
-    assert "The result of the run is still FAIL" in lab.run("verify", code=0)
+    assert "violates no-loss" in lab.run("verify", code=1)
     assert "violates no-loss" in lab.run("verify", "--run", "latest", code=1)
 
 
@@ -518,7 +530,7 @@ def test_after_a_start_by_compose_the_lines_may_be_older(lab, state):
 def test_nothing_below_a_failure_says_that_exclusion_was_not_checked(lab):
     lab.project.output.write_bytes(GOOD)
     lab.printed["node0"] = [f"ENTER {time.time()}", f"LEAVE {time.time()}"]
-    assert "Mutual exclusion was not checked" in show(lab)
+    assert "The ENTER and LEAVE lines were not checked" in show(lab)
     lab.project.output.write_bytes(UNSORTED)
     for display in show(lab, code=1), *read_reports(lab):
         assert "exclusion was not checked" not in display

@@ -17,6 +17,8 @@ from votesync_cli.evidence.reading import networks
 from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.reading.watching import RunWatch
 from votesync_cli.evidence.runs import recorder
+from votesync_cli.operations.next_steps import Request
+from votesync_cli.operations.run_outcome import conclude_run
 from votesync_cli.operations.verification import check_run
 from votesync_cli.views.page import render_page_text
 
@@ -39,7 +41,7 @@ def test_no_note_contradicts_a_file_that_shows_two_writers(lab, sections, note):
     said = lab.run("verify", code=1)
     assert "Containers 0 and 1 wrote at the same time" in said
     assert note in said
-    assert "Mutual exclusion was not checked" not in said
+    assert "lines were not checked" not in said
     assert "No two nodes" not in said
 
 
@@ -81,7 +83,7 @@ def test_a_report_shows_a_last_line_once(lab, monkeypatch, width):
     let_node1_fail(lab)
     lab.project.output.touch()
     os.utime(lab.project.output, (100, 100))
-    report = check_run(find_project_evidence(lab.project, lab)).report
+    report = conclude_run(check_run(find_project_evidence(lab.project, lab)), Request())
     page = render_page_text(report.page, width)
     assert (page.count("ACCEPTED"), page.count("voting")) == (1, 1)
 
@@ -91,7 +93,7 @@ def test_nobody_is_blamed_for_not_reaching_a_node_that_does_not_run(lab, fields,
     let_node1_fail(lab)
     lab.change("node0", **fields)
     said = lab.run("verify", code=code)
-    assert f"node0 {fields['state']}" in said
+    assert ("node0 paused" if code == 3 else "node0 crashed") in said
     assert "failing" not in said
 
 

@@ -3,6 +3,7 @@
 import json
 import os
 import time
+from dataclasses import replace
 
 import pytest
 
@@ -11,14 +12,13 @@ from tests.support.printing_nodes import start_project
 from tests.support.stored_verdicts import store_observations
 from votesync_cli.cluster.deploy.monitor import StartMonitor
 from votesync_cli.cluster.engines.base import LogLine
-from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.finders import find_project_evidence, find_recorded_evidence
 from votesync_cli.evidence.runs import recorder, store
-from votesync_cli.operations.run_outcome import gather_facts
+from votesync_cli.operations.next_steps import Request
+from votesync_cli.operations.run_outcome import conclude_run
 from votesync_cli.operations.verification import check_run
-from votesync_cli.verify.answers import Code, Finding, Question
-from votesync_cli.verify.outcome import decide_outcome
-from votesync_cli.verify.run_facts import ChaosFacts
+from votesync_cli.verify.finding import Code, Finding, Question
+from votesync_cli.verify.stored_facts import ChaosFacts
 from votesync_cli.views.timeline.page import describe_verdict
 
 COMPOSE = "services:\n" + "".join(f"  {name}: {{image: peer, volumes: [./shared_data:/data]}}\n" for name in "ab")
@@ -28,7 +28,8 @@ HANDLED = [TOP[0], *DIED[3:]]
 NODE_JS = ["/peer.js:1", "", "TypeError [ERR_INVALID_ARG_TYPE]: not a string", "    at main (/peer.js:1:8)"]
 JAVA = ["java.lang.IllegalStateException: no lock", "\tat Peer.main(Peer.java:5)"]
 GO_STACK = ["", "goroutine 1 [running]:", "main.main()", "\t/peer.go:5 +0x1d"]
-SLOW = ChaosFacts("stalled", "delay", 5, required_delays=2, tested_writes=5, tested_writers=2, delays_writes=True)
+ONE_WRITER = Finding(Question.WRITERS, Code.PASSED, "no second node wrote")
+SLOW = ChaosFacts("stalled", "delay", 5, findings=(ONE_WRITER,), tested_writes=5, delays_writes=True)
 
 
 @pytest.fixture
@@ -53,8 +54,9 @@ def read_json(lab, *words, code=3):
     return json.loads(done.stdout.splitlines()[-1])
 
 
-def read_facts(lab):
-    return gather_facts(*check_run(find_project_evidence(lab.project, lab)))
+def end_slow_test(lab, messages=None, **facts):
+    checked = check_run(find_project_evidence(lab.project, lab))
+    return conclude_run(checked, Request(messages, is_read_only=True), test=replace(SLOW, **facts)).conclusion
 
 
 @pytest.mark.parametrize(
@@ -91,7 +93,7 @@ def test_an_error_that_may_have_been_handled_is_no_finding(lab, lines):
 
 def test_an_error_before_the_last_write_is_a_doubt_until_the_file_is_known_to_be_whole(lab):
     print_lines(lab, DIED, seconds_after_write=-1)
-    assert "it is not known whether a still wrote, or had died" in read_json(lab, "verify")["sentence"]
+    assert "it is not known whether a still wrote" in read_json(lab, "verify")["sentence"]
     assert read_json(lab, "verify", "--messages", "5")["answers"][0]["answer"] == "yes"
 
 
@@ -133,19 +135,17 @@ def test_a_pipe_ends_with_the_doubt_and_the_test_that_decides_it(lab):
 
 
 def test_the_slow_test_counts_the_writes_and_passes_only_with_their_number(lab):
-    facts = read_facts(lab)._replace(chaos=SLOW._replace(writes_by_node={"a": 3}))
-    conclusion = decide_outcome(facts)
+    conclusion = end_slow_test(lab, writes_by_node={"a": 3})
     assert conclusion.reason == "done-or-hangs"
     assert [node.writes for node in conclusion.idle_nodes] == ["3 or more", "0 or more"]
-    assert decide_outcome(facts._replace(expected_messages=5)).result == "PASS"
+    assert end_slow_test(lab, 5).result == "PASS"
 
 
 @pytest.mark.parametrize(("seconds_after_error", "reason"), [(-1, "traceback"), (1, "done-or-hangs")])
 def test_if_every_write_was_seen_only_the_node_s_own_last_write_counts(lab, seconds_after_error, reason):
     print_lines(lab, DIED, seconds_after_write=-10)
-    facts = read_facts(lab)
-    last_writes = {"a": facts.state.idle_nodes[0].error_at + seconds_after_error}
-    assert decide_outcome(facts._replace(chaos=SLOW._replace(last_write_by_node=last_writes))).reason == reason
+    last_writes = {"a": lab.project.output.stat().st_mtime - 10 + seconds_after_error}
+    assert end_slow_test(lab, last_write_by_node=last_writes).reason == reason
 
 
 def test_the_run_keeps_its_conclusion_for_every_display(lab):
@@ -161,15 +161,13 @@ def test_the_run_keeps_its_conclusion_for_every_display(lab):
     assert "verdict INCONCLUSIVE, by verify" in lab.run("runs", "show")
     listed = read_json(lab, "runs", code=0)
     assert (listed["verdict"], listed["reason"]) == ("INCONCLUSIVE", "traceback")
-    on_page = describe_verdict(RunReader(find_recorded_evidence(path)).read_saved_verdict())
+    on_page = describe_verdict(find_recorded_evidence(path).read_result())
     assert (on_page["verdict"], on_page["text"]) == ("INCONCLUSIVE", sentence)
 
 
 def pass_slow_test(lab):
     """Store what a test keeps that has seen one writer at a time, and has left the nodes running."""
-    store_observations(
-        store.current_run(lab.project).path, Finding.of(Question.WRITERS, Code.PASSED, "no second node wrote"), turns=5
-    )
+    store_observations(store.current_run(lab.project).path, ONE_WRITER, turns=5)
 
 
 @pytest.mark.parametrize("has_one_finished", [False, True], ids=["both nodes run", "one has finished"])

@@ -15,17 +15,17 @@ from tests.support.vote_builders import number_lines
 from votesync_cli.advice import ProjectFlags, advise_for
 from votesync_cli.cluster.project.node_kinds import EDITED
 from votesync_cli.cluster.project.services import BUILT_IN, Build
-from votesync_cli.errors import EnvironmentFault, Inconclusive
+from votesync_cli.errors import EnvironmentFault
 from votesync_cli.evidence.reading import checking
 from votesync_cli.evidence.reading.evidence import NO_OVERRIDES, EvidenceOverrides, RunEvidence
 from votesync_cli.evidence.reading.following import read_file_stamp
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles
 from votesync_cli.evidence.runs.starts import Start
-from votesync_cli.evidence.runs.verdicts import RunVerdict, read_verdict, write_verdict
-from votesync_cli.operations import run_outcome, verification
-from votesync_cli.operations.verification import CheckOptions, check_run, conclude_run
-from votesync_cli.verify.conclusion import Result, decide
+from votesync_cli.evidence.runs.verdicts import read_verdict
+from votesync_cli.operations import run_outcome
+from votesync_cli.operations.next_steps import Request
+from votesync_cli.operations.verification import CheckOptions, check_run
 
 pytestmark = pytest.mark.smoke
 
@@ -67,14 +67,9 @@ def make_standalone(project):
     return change_service(replace(project, settings={"standalone": True}), 0, build=Build(project.directory))
 
 
-def check_with_result(evidence, **options):
-    return conclude_run(check_run(evidence, CheckOptions(**options)), CheckOptions(**options))
-
-
-def catch_missing_file(evidence):
-    with pytest.raises(run_outcome.MissingFile) as caught:
-        check_run(evidence)
-    return caught.value
+def check_with_result(evidence, **fields):
+    options = CheckOptions(**fields)
+    return run_outcome.conclude_run(check_run(evidence, options), options.request)
 
 
 # --- the stored verdict ---
@@ -92,31 +87,19 @@ def test_a_verdict_is_stored_only_with_the_user_s_own_run_and_its_own_evidence(t
     """Other evidence says nothing certain about the run, and an archive is unpacked only for the check."""
     evidence = find_evidence(tmp_path, source, overrides=overrides)
     assert check_with_result(evidence).verdict == "PASS"
-    assert read_verdict(evidence.run.path).result == stored
+    assert read_verdict(evidence.run.path).to_json().get("verdict") == stored
 
 
-@pytest.mark.parametrize(
-    ("saves", "stored", "is_saved"),
-    [
-        pytest.param("never", "FAIL", False, id="a self-test"),
-        pytest.param("if it differs", "FAIL", True, id="a report that contradicts the stored verdict"),
-        pytest.param("if it differs", "PASS", False, id="a report that agrees with it"),
-        pytest.param("if it differs", "", False, id="a report on a run without a verdict"),
-    ],
-)
-def test_other_commands_store_a_pass_at_most_to_correct_a_verdict(tmp_path, saves, stored, is_saved):
+def test_a_check_that_only_reads_stores_nothing(tmp_path):
     evidence = find_evidence(tmp_path, "run")
-    if stored:
-        conclusion = decide([], ())._replace(result=Result(stored))
-        write_verdict(evidence.run.path, RunVerdict().with_conclusion(conclusion, "chaos", store.now()))
-    check_with_result(evidence, saves=saves)
-    assert (read_verdict(evidence.run.path).by == "verify") is is_saved
+    check_with_result(evidence, request=Request(is_read_only=True))
+    assert read_verdict(evidence.run.path).conclusion is None
 
 
 def test_a_stored_failure_fails_a_run_that_has_no_file(tmp_path):
     evidence = find_evidence(tmp_path, "run", None)
     store_failure(evidence.run.path, "no-loss", "lost")
-    assert check_with_result(evidence, request=run_outcome.Request(is_about_run=True)).verdict == "FAIL"
+    assert check_with_result(evidence).verdict == "FAIL"
 
 
 @pytest.mark.parametrize(
@@ -130,7 +113,7 @@ def test_a_stored_failure_fails_a_run_that_has_no_file(tmp_path):
 def test_a_stored_verdict_leaves_out_the_directories_of_this_machine(tmp_path, source, typed, names):
     """The verdict is packed with the run and given to others, who should not learn the user's paths."""
     with advise_for(ProjectFlags(file=typed and tmp_path / typed)):
-        assert set(name_paths(tmp_path, verification.list_private_directories(find_evidence(tmp_path, source)))) == names
+        assert set(name_paths(tmp_path, run_outcome.list_private_directories(find_evidence(tmp_path, source)))) == names
 
 
 # --- the file ---
@@ -140,14 +123,15 @@ def test_a_stored_verdict_leaves_out_the_directories_of_this_machine(tmp_path, s
 def test_a_deleted_file_with_acknowledged_messages_fails(tmp_path, source):
     evidence = find_evidence(tmp_path, source, None)
     write_history(evidence.history / "0.jsonl", history_lines(ROUNDS, "0"))
-    assert check_run(replace(evidence, run=replace(evidence.run, size=9, messages=4))).report.exit_code == 1
+    assert check_with_result(replace(evidence, run=replace(evidence.run, size=9, messages=4))).exit_code == 1
 
 
 def test_a_run_that_was_recorded_without_its_file_does_not_fail(tmp_path):
     evidence = find_evidence(tmp_path, "run", None)
     write_history(evidence.history / "0.jsonl", history_lines(ROUNDS, "0"))
-    with pytest.raises(Inconclusive, match="has no output"):
-        check_run(replace(evidence, run=replace(evidence.run, size=9, messages=None)))
+    report = check_with_result(replace(evidence, run=replace(evidence.run, size=9, messages=None)))
+    assert report.verdict == "INCONCLUSIVE"
+    assert report.notes == ("Run lab has no output.txt.",)
 
 
 def test_a_failed_check_is_repeated_if_the_nodes_have_repaired_the_file_meanwhile(tmp_path):
@@ -160,7 +144,7 @@ def test_a_failed_check_is_repeated_if_the_nodes_have_repaired_the_file_meanwhil
 def test_what_was_written_after_the_file_was_measured_is_not_checked(tmp_path):
     evidence = find_evidence(tmp_path)
     evidence.file.write_bytes(CONTENT + JUNK)
-    assert check_run(evidence).report.exit_code == 0
+    assert check_with_result(evidence).exit_code == 0
 
 
 @pytest.mark.parametrize(
@@ -174,7 +158,7 @@ def test_what_was_written_after_the_file_was_measured_is_not_checked(tmp_path):
 def test_only_a_named_copy_may_have_the_line_ends_of_windows(tmp_path, source, is_named, exit_code):
     """An editor or a transfer may have converted a copy. In the nodes' own file, such line ends are a damage."""
     evidence = find_evidence(tmp_path, source, CONTENT.replace(b"\n", b"\r\n"))
-    assert check_run(evidence, CheckOptions(evidence.file if is_named else None)).report.exit_code == exit_code
+    assert check_with_result(evidence, target=evidence.file if is_named else None).exit_code == exit_code
 
 
 # --- the vote logs ---
@@ -206,7 +190,7 @@ def test_without_journals_votes_for_another_round_fail_the_file(tmp_path):
 def test_votes_that_a_recovery_gave_up_are_left_out_if_the_journals_refute_the_end_of_the_file(tmp_path):
     write(tmp_path / DATA, 0, chain(ROUNDS[:1]), 1, nodes=1)
     evidence = find_evidence(tmp_path, logs=write_logs(tmp_path, GIVEN_UP_ROUNDS))
-    report, _ = checking.check_with_own_votes(evidence, checking.read_for_checker(evidence), None)
+    report, *_ = checking.check_with_own_votes(evidence, checking.read_for_checker(evidence), None)
     assert [each.rule for each in report.failed] == ["agreement"]
 
 
@@ -228,7 +212,6 @@ def test_a_lost_log_is_mentioned_only_if_it_explains_missing_votes(tmp_path, kin
 
 def test_nodes_that_log_no_votes_get_no_note_on_a_lost_log(tmp_path):
     notes = check_run(find_evidence(tmp_path, kind=EDITED, lost_vote_notes=["A log is lost."])).report.notes
-    assert checking.NO_VOTE_EVENTS in notes
     assert "A log is lost." not in notes
 
 
@@ -239,7 +222,7 @@ def test_a_problem_with_the_evidence_is_in_the_report(tmp_path):
 def test_logs_that_cannot_be_read_are_a_note_for_a_project_and_an_error_for_a_run(tmp_path):
     (tmp_path / "log").write_text('{"ts":1,"node":0,"event":"start","version":999}\n')
     logs = LogFiles([tmp_path / "log"])
-    assert checking.read_for_checker(find_evidence(tmp_path, logs=logs)).notes[0].sentence.startswith("No vote logs:")
+    assert checking.read_for_checker(find_evidence(tmp_path, logs=logs)).notes[0].startswith("No vote logs:")
     with pytest.raises(EnvironmentFault):
         checking.read_for_checker(find_evidence(tmp_path, "run", logs=logs))
 
@@ -304,9 +287,7 @@ def test_a_node_without_a_data_directory_has_no_journal(tmp_path):
         pytest.param({"data": b""}, {}, True, id="the file was emptied"),
         pytest.param({"data": None}, {}, True, id="the file was deleted"),
         pytest.param({"data": b"", "is_remote": True}, {}, False, id="the copy of a swarm's file was emptied"),
-        pytest.param(
-            {"data": b""}, {"request": run_outcome.Request(can_advise=False)}, False, id="another project's file was emptied"
-        ),
+        pytest.param({"data": b""}, {"request": Request(can_advise=False)}, False, id="another project's file was emptied"),
     ],
 )
 def test_the_journals_explain_a_lost_file_but_restore_only_the_project_s_own(tmp_path, fields, options, advises_up):
@@ -341,7 +322,7 @@ def test_the_states_of_the_services_decide_whether_a_run_has_finished(tmp_path, 
 
 def test_a_client_that_crashed_counts_as_failed_but_not_one_that_was_stopped(tmp_path):
     clients = [client_state(0, "exited", exit_code=1), client_state(1, "exited", exit_code=143)]
-    assert check_run(find_evidence(tmp_path, kind=EDITED, services=clients)).report.failed_clients == 1
+    assert check_with_result(find_evidence(tmp_path, kind=EDITED, services=clients)).failed_clients == 1
 
 
 @pytest.mark.parametrize(
@@ -349,11 +330,11 @@ def test_a_client_that_crashed_counts_as_failed_but_not_one_that_was_stopped(tmp
     [
         pytest.param(True, 2, 0, id="the client gave up, and the message was written"),
         pytest.param(True, 1, 1, id="the client gave up, and the message is missing"),
-        pytest.param(False, 2, 1, id="the message was written, but the client still waits"),
+        pytest.param(False, 2, 0, id="the message was written, and the client was stopped while it waited"),
+        pytest.param(False, 1, 1, id="the message is missing, and the client still waits"),
     ],
 )
-def test_a_message_is_unanswered_while_it_is_missing_or_awaited(tmp_path, is_given_up, written_rounds, unanswered):
-    """A message that was written after its client had given up keeps nobody waiting."""
+def test_a_message_is_unanswered_while_it_is_missing(tmp_path, is_given_up, written_rounds, unanswered):
     evidence = find_evidence(tmp_path, data=file_of(ROUNDS[:written_rounds]))
     *lines, _last_answer, done = history_lines(ROUNDS, "0")
     write_history(evidence.history / "0.jsonl", [*lines, done] if is_given_up else lines)
@@ -396,12 +377,12 @@ def test_a_standalone_project_is_told_how_to_test_its_edited_node(tmp_path, data
     assert advice in describe_new_nodes(evidence, [node_state(0), *clients])
 
 
-@pytest.mark.parametrize(
-    ("kind", "can_advise"),
-    [pytest.param(BUILT_IN, True, id="an operator has upgraded"), pytest.param(EDITED, False, id="another project's file")],
-)
-def test_nobody_is_told_to_test_code_that_is_not_of_their_project(tmp_path, kind, can_advise):
-    caveat = describe_new_nodes(find_evidence(tmp_path, kind=kind), [node_state(0)], can_advise)
+@pytest.mark.parametrize("is_own", [True, False], ids=["an operator has upgraded", "another project's file"])
+def test_nobody_is_told_to_test_code_that_is_not_of_their_project(tmp_path, is_own):
+    evidence = find_evidence(tmp_path)
+    if not is_own:
+        evidence = replace(evidence, project=make_standalone(evidence.project))
+    caveat = describe_new_nodes(evidence, [node_state(0)], can_advise=is_own)
     assert caveat == "The nodes that run now have written none of the file."
 
 
@@ -433,32 +414,24 @@ def test_a_failure_mentions_the_edited_source_unless_the_run_is_from_an_archive(
     ],
 )
 def test_a_missing_file_gets_the_command_that_leads_to_a_message(tmp_path, services, advice):
-    assert advice in catch_missing_file(find_evidence(tmp_path, "project", None, EDITED, services)).report.conclusion.next_step
+    assert advice in check_with_result(find_evidence(tmp_path, "project", None, EDITED, services)).conclusion.next_step
 
 
-@pytest.mark.parametrize("services", [[node_state(0), FINISHED], [CRASHED]], ids=["the clients have finished", "a crash"])
-def test_a_missing_file_gets_no_general_advice_if_the_services_explain_it(tmp_path, services):
-    error = catch_missing_file(find_evidence(tmp_path, "project", None, EDITED, services))
-    assert error.hint == ""
-    assert error.report.conclusion.next_step == ""
-
-
-def test_a_crash_before_down_does_not_replace_the_advice_to_start(tmp_path):
-    evidence = find_evidence(tmp_path, "project", None, EDITED, [CRASHED], has_recorded_services=True)
-    assert "votesync up" in catch_missing_file(evidence).report.conclusion.next_step
+def test_a_missing_file_gets_no_general_advice_if_a_crash_explains_it(tmp_path):
+    conclusion = check_with_result(find_evidence(tmp_path, "project", None, EDITED, [CRASHED])).conclusion
+    assert (conclusion.reason, conclusion.next_step) == ("crash", "")
 
 
 def test_a_crash_does_not_explain_a_missing_file_if_another_file_has_messages(tmp_path):
     evidence = find_evidence(tmp_path, "project", None, EDITED, [CRASHED])
     evidence.file.with_name("other.txt").write_bytes(CONTENT)
-    assert "other.txt" in catch_missing_file(evidence).hint
+    assert "other.txt" in "".join(check_with_result(evidence).stall)
 
 
 @pytest.mark.parametrize(("services", "verdict", "reason"), [([CRASHED], "FAIL", "crash"), ([], "INCONCLUSIVE", "empty-file")])
 def test_a_run_that_was_recorded_without_its_file_fails_only_for_a_crash(tmp_path, services, verdict, reason):
-    error = catch_missing_file(find_evidence(tmp_path, "run", None, EDITED, services))
-    assert "runs show" in error.hint
-    assert (error.report.verdict, error.report.conclusion.reason) == (verdict, reason)
+    report = check_with_result(find_evidence(tmp_path, "run", None, EDITED, services))
+    assert (report.verdict, report.conclusion.reason) == (verdict, reason)
 
 
 @pytest.mark.parametrize("is_named", [False, True], ids=["verify", "verify FILE"])

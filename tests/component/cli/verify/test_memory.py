@@ -27,7 +27,7 @@ def test_memory_does_not_grow_with_the_file(tmp_path):
         rounds = (closed_round((0, "a", 10**15 + n, str(n)), (1, "b", 10**15 + n, str(n))) for n in range(count))
         path = write_output(tmp_path, b"".join(rounds))
         tracemalloc.start()
-        assert check(path, Evidence()).exit_code == 0
+        assert check(path, Evidence()).failed == ()
         peaks.append(tracemalloc.get_traced_memory()[1])
         tracemalloc.stop()
     assert peaks[1] < peaks[0] * 1.2

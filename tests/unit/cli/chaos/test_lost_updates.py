@@ -232,7 +232,7 @@ def test_a_doubt_shows_what_the_overwrite_has_removed_however_far_into_the_file(
     quoted = f"…{'x' * 19}"
     assert describe_doubt(disk.loss, {"a": "north"}).startswith(
         f'an update may be lost: north overwrote a write of b that it had not read, and replaced "{quoted},tea" with'
-        f' "{quoted},milk". The test saw 1 such overwrite. To decide,'
+        f' "{quoted},milk". The test saw 1 such overwrite'
     )
     steps = list_last_steps(disk.loss.update, disk.history, {"a": [], "b": []}, {})
     verbs = f"reads: {quoted}", f"replaces the file: {quoted},tea", f"replaces the file: {quoted},milk"

@@ -22,8 +22,8 @@ from votesync_cli.chaos.plan import (
 )
 from votesync_cli.chaos.results import ChaosResult, Counts, FaultRecord, TimelineRow, find_inconclusive_reasons, timeline_table
 from votesync_cli.result import Table
-from votesync_cli.verify.answers import Code, Finding, Question
-from votesync_cli.verify.conclusion import decide
+from votesync_cli.verify.decision import decide
+from votesync_cli.verify.finding import Code, Finding, Question
 from votesync_cli.views.page import render_page_text as text_of
 
 COUNTS = Counts(under_load=9, acked=500, invoked=510, leader_changes=2, turns_taken_over=3, restarts=1)
@@ -127,7 +127,7 @@ def test_a_good_run_is_conclusive():
 
 
 def conclude(reason):
-    return decide([Finding.of(Question.RUNS, reason, "the reason")], [Question.RUNS])
+    return decide([Finding(Question.RUNS, reason, "the reason")], [Question.RUNS])
 
 
 @pytest.mark.parametrize(

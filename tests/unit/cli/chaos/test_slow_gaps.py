@@ -1,19 +1,31 @@
-"""What the slow test says that it has not tested."""
+"""What the slow test answers on the writers, and what it says that it has not tested."""
 
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
-from votesync_cli.chaos.accesses import Done, Update
+from votesync_cli.chaos.accesses import Arrived, Done, Update
 from votesync_cli.chaos.lease import Lease
 from votesync_cli.chaos.lost_updates import Loss
-from votesync_cli.chaos.slow_gaps import Coverage, describe_lease, excuse_crashes, list_gaps, list_objections
-from votesync_cli.chaos.slow_machine import Progress, SlowTest
+from votesync_cli.chaos.shortage import Gap
+from votesync_cli.chaos.slow_gaps import Coverage, excuse_crashes, find_missing_delays, judge_writers
+from votesync_cli.chaos.slow_machine import Progress, SlowTest, TwoWriters
 from votesync_cli.chaos.slow_plan import SlowPlan, draw_delays
 from votesync_cli.cluster.project.dependencies import COMPLETED, DependencyGraph
+from votesync_cli.sections.reader import CriticalSection
+from votesync_cli.verify.stored_facts import ChaosFacts
 
-PROJECT = SimpleNamespace(output=Path("visits.log"), node_kind=SimpleNamespace(is_built_in=False), clients=())
+PROJECT = {"output": Path("visits.log"), "node_kind": SimpleNamespace(is_built_in=False), "clients": (), "declared_file": "log"}
+
+
+def judge(coverage, ending="finished", shortage=None, sections=(), broken_rules=()):
+    return judge_writers(coverage, ending, shortage, sections, broken_rules)
+
+
+def list_words(coverage, ending="finished"):
+    finding = judge(coverage, ending)
+    return f"{finding.text}. {finding.advice}"
 
 
 def describe(writers, *, turns=(), kernel=None, has_file_changed=True, jobs=None):
@@ -24,12 +36,13 @@ def describe(writers, *, turns=(), kernel=None, has_file_changed=True, jobs=None
     test.history.writers.update(writers)
     lease = None
     if kernel:
-        lease = Lease(None, PROJECT)
+        lease = Lease(None, SimpleNamespace(**PROJECT))
         lease.kernel = kernel
         lease.was_held = True
     dependencies = DependencyGraph({name: {job: COMPLETED} for name, job in (jobs or {}).items()})
-    coverage = Coverage(test, None, lease, False, has_file_changed, {"a": "a", "b": "b"}, dependencies)
-    return coverage, " ".join(list_gaps(coverage, PROJECT, (), "finished"))
+    project = SimpleNamespace(**PROJECT, dependencies=dependencies)
+    coverage = Coverage(test, project, {"a": "a", "b": "b"}, lease=lease, has_file_changed=has_file_changed)
+    return coverage, list_words(coverage)
 
 
 @pytest.mark.parametrize(
@@ -75,16 +88,18 @@ def test_a_writer_that_never_ran_beside_another_one_was_not_compared(writers, jo
 
 
 def test_a_change_to_the_lease_is_named_with_its_reason():
-    coverage = describe("ab", kernel="6.1")[0]._replace(tracer=SimpleNamespace(problem="A node uses mmap."))
-    assert describe_lease(coverage, PROJECT).startswith("A node uses mmap. The test used a lease, which sees no reads")
-    assert describe_lease(coverage._replace(lease=None), PROJECT) == ""
+    coverage = describe("ab", kernel="6.1")[0]._replace(
+        tracer=SimpleNamespace(problem="It uses mmap.", has_missed_change=False)
+    )
+    assert "It uses mmap. The test used a lease, which sees no reads" in judge(coverage).text
+    assert "lease" not in judge(coverage._replace(lease=None)).text
     coverage.test.tested.clear()
-    assert next(list_gaps(coverage, PROJECT, (), "finished")).endswith("The lease held none after the tracer had ended.")
+    assert "The lease held none after the tracer had ended." in judge(coverage).text
 
 
 def test_a_change_without_a_traced_call_rules_out_a_yes():
     coverage = describe("ab")[0]._replace(tracer=SimpleNamespace(has_missed_change=True))
-    (objection,) = list_objections(coverage, "finished", ())
+    objection = judge(coverage)
     assert objection.answer == "not tested"
     assert objection.text.startswith("the file changed without a call that the test has traced")
 
@@ -97,23 +112,21 @@ def test_two_nodes_beside_a_coordinator_need_only_one_turn_each_if_that_is_all(h
 
 
 def test_a_traced_test_of_all_nodes_has_no_gap():
-    coverage, gaps = describe("ab")
-    assert gaps == ""
-    assert not list(list_objections(coverage, "finished", ()))
+    finding = judge(describe("ab")[0])
+    assert (finding.code, finding.advice) == ("passed", "")
+    assert finding.text == "in 2 tested writes of 2 nodes, no second node came to write"
 
 
 def test_a_yes_needs_a_held_write_of_every_node_that_writes():
     coverage, _ = describe("ab")
     coverage.test.history.writers.add("c")
-    (objection,) = list_objections(coverage, "writing", ())
-    assert (objection.answer, objection.text) == (
-        "not tested",
-        "c wrote too, but the test held none of those writes. Raise --for",
-    )
+    objection = judge(coverage, "writing")
+    assert (objection.answer, objection.text) == ("not tested", "c wrote too, but the test held none of those writes")
+    assert objection.advice == "Raise --for."
 
 
 def test_an_sqlite_database_gets_no_yes():
-    (objection,) = list_objections(describe("ab")[0]._replace(is_database=True), "finished", ())
+    objection = judge(describe("ab")[0]._replace(is_database=True))
     assert objection.answer == "not tested"
     assert "learns nothing about your lock" in objection.text
 
@@ -137,15 +150,64 @@ def test_an_overwrite_of_an_unread_write_is_a_doubt_with_its_last_steps():
     coverage, _ = describe("ab")
     unread, write = (Done(1, node, "replace", 1.0, file_size=1, file_text=b"5") for node in "ba")
     coverage.test.doubt = Loss(Update(write, None, unread, None, unread), 3, is_proven=False)
-    (objection,) = list_objections(coverage, "finished", [("0 s  a", "writes: 5")])
+    objection = judge(coverage._replace(last_steps=(("0 s  a", "writes: 5"),)))
     assert (objection.answer, objection.lines) == ("probably not", (("0 s  a", "writes: 5"),))
-    assert 'and wrote "5" again. The test saw 3 such overwrites.' in objection.text
+    assert 'and wrote "5" again. The test saw 3 such overwrites' in objection.text
 
 
 @pytest.mark.parametrize(("ending", "needs_time"), [("writing", True), ("writing without rounds", True), ("stalled", False)])
 def test_nodes_that_still_write_need_a_longer_test(ending, needs_time):
     coverage, _ = describe("a")
     coverage.test.plan.pending = draw_delays(1, 2)
-    gaps = " ".join(list_gaps(coverage, PROJECT, (), ending))
+    gaps = list_words(coverage, ending)
     assert ("If the other nodes write later, raise --for." in gaps) == needs_time
-    assert ("To get those too, raise --for." in gaps) == needs_time
+    assert ("To get the other delays too, raise --for." in gaps) == needs_time
+
+
+INSIDE = [CriticalSection(0, 9_000_000, node) for node in range(2)]
+
+
+@pytest.mark.parametrize(
+    ("kernel", "evidence", "code"),
+    [
+        pytest.param(None, {}, "two-writers", id="two traced writers"),
+        pytest.param("6.1", {}, "possible-two-writers", id="two nodes open the file"),
+        pytest.param("6.1", {"broken_rules": ["order"]}, "two-writers", id="the file confirms it"),
+        pytest.param("6.1", {"sections": INSIDE}, "two-writers", id="both had printed ENTER"),
+        pytest.param(None, {"shortage": Gap("it was short")}, "two-writers", id="the finding has ended the test early"),
+    ],
+)
+def test_a_lease_proves_two_writers_only_with_other_evidence(kernel, evidence, code):
+    coverage, _ = describe("ab", kernel=kernel)
+    coverage.test.finding = TwoWriters(Arrived(1, "a", "open", 1.0), Arrived(2, "b", "open", 2.0), 2.0)
+    assert judge(coverage, **evidence).code == code
+
+
+def test_a_lost_update_is_proven():
+    coverage, _ = describe("ab")
+    unread, write = (Done(1, node, "replace", 1.0) for node in "ba")
+    coverage.test.finding = Update(write, None, unread, None, unread)
+    assert judge(coverage).code == "lost-update"
+
+
+def test_a_single_writer_is_not_compared_and_its_remedy_is_no_part_of_the_answer():
+    finding = judge(describe("aa")[0])
+    assert finding.code == "no-evidence"
+    assert finding.text == "no two writers could be compared. Only a wrote to visits.log while the nodes ran"
+
+
+@pytest.mark.parametrize(
+    ("ending", "tested", "words"),
+    [
+        pytest.param("finished", 0, "had finished before the first delay The test needs a dozen writes.", id="quick nodes"),
+        pytest.param("writing", 1, "only 1 of the 2 delays that a verdict needs Raise --for.", id="a short --for"),
+        pytest.param("writing without rounds", 1, "Raise --for.", id="a short --for and a counter"),
+    ],
+)
+def test_too_few_delays_are_too_little_load(ending, tested, words):
+    coverage, _ = describe("ab")
+    finding = judge(
+        coverage, shortage=find_missing_delays(coverage, ChaosFacts(ending, tested=tested, writes_by_node={"a": 1}))
+    )
+    assert finding.code == "too-little-load"
+    assert words in f"{finding.text} {finding.advice}"

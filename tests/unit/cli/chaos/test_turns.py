@@ -8,7 +8,7 @@ import pytest
 from votesync_cli.chaos.accesses import Arrived, Done
 from votesync_cli.chaos.slow_machine import BeginDelay, Progress, Release, SlowTest
 from votesync_cli.chaos.slow_plan import SlowPlan, draw_delays
-from votesync_cli.verify.answers import TurnCount
+from votesync_cli.verify.stored_facts import TurnCount
 
 REWRITE = "{0} read; {0} empty; {0} write"
 
@@ -85,14 +85,14 @@ def test_two_appends_of_one_node_are_told_apart_only_by_a_guess(turn, count):
 @pytest.mark.parametrize(
     ("turns", "count"),
     [
-        pytest.param(["a empty; a write", REWRITE.format("b")], TurnCount(1, 1, True, True), id="a counter without a file"),
-        pytest.param(["a write", "b write", REWRITE.format("b")], TurnCount(1, 0, True, True), id="all set a counter up"),
-        pytest.param(["a replace", "b replace"] * 2, TurnCount(2, 2, True, False), id="each writes its status"),
-        pytest.param([*["a replace", "b replace"] * 2, "a read"], TurnCount(2, 2, True, False), id="one prints the end"),
-        pytest.param(["a write", "b append"], TurnCount(1, 0, False, True), id="a header"),
+        pytest.param(["a empty; a write", REWRITE.format("b")], TurnCount(2, True, True), id="a counter without a file"),
+        pytest.param(["a write", "b write", REWRITE.format("b")], TurnCount(1, True, True), id="all set a counter up"),
+        pytest.param(["a replace", "b replace"] * 2, TurnCount(4, True, False), id="each writes its status"),
+        pytest.param([*["a replace", "b replace"] * 2, "a read"], TurnCount(4, True, False), id="one prints the end"),
+        pytest.param(["a write", "b append"], TurnCount(1, False, True), id="a header"),
     ],
 )
-def test_a_first_content_that_may_be_a_turn_is_counted_apart(turns, count):
+def test_the_first_content_of_a_rewritten_file_is_a_turn_like_any_other(turns, count):
     assert play(turns).test.turn_counter.summarize(has_seen_all=True) == count
 
 
@@ -147,6 +147,27 @@ def test_the_turns_during_a_pause_are_counted_and_so_are_the_expected_ones_after
     turns = [REWRITE.format(node) for node in "ab" * 400]
     assert play(turns, nodes="ab", seconds=600).test.turns.total() < 700
     assert play(turns, nodes="ab", seconds=150, expected=800).test.turns.total() == 800
+
+
+@pytest.mark.parametrize(
+    ("turn", "lines", "expected"),
+    [
+        pytest.param(REWRITE, 0, 400, id="a counter"),
+        pytest.param("{0} append; 0.1; {0} append", 1, 400, id="two writes a line"),
+    ],
+)
+def test_after_its_time_the_test_holds_nobody_and_waits_for_the_rest(turn, lines, expected):
+    turns = [turn.format(node) for node in "ab" * 200]
+    played = play(turns, nodes="ab", seconds=10, lines=lines, expected=expected)
+    assert not played.test.is_over
+    assert played.delays == play(turns, nodes="ab", seconds=10, lines=lines).delays
+    played.test.handle_event(played.seconds + 16, Progress(changed_at=played.seconds))
+    assert played.test.is_over
+
+
+def test_nodes_that_write_more_than_expected_do_not_keep_the_test_running():
+    played = play([REWRITE.format(node) for node in "ab" * 200], nodes="ab", seconds=10, expected=50)
+    assert played.test.turns.total() == 51
 
 
 def test_a_silence_that_lasts_beyond_the_time_limit_is_watched_to_its_end():

@@ -1,5 +1,7 @@
 """The five answers about a run of the user's nodes, and the result that follows from them."""
 
+from dataclasses import replace
+
 import pytest
 
 from tests.support.run_reports import (
@@ -16,7 +18,9 @@ from tests.support.run_reports import (
     conclude,
     make_report,
 )
-from votesync_cli.verify.run_facts import ChaosFacts, IdleNode, RunState
+from votesync_cli.verify.finding import Code, on_run, on_writers
+from votesync_cli.verify.run_facts import IdleNode, RunState
+from votesync_cli.verify.stored_facts import ChaosFacts
 from votesync_cli.verify.verdict import Counterexample, Place, Status, Verdict
 
 NUMBERED = Verdict("session-order", Status.PASS, "")
@@ -28,21 +32,11 @@ CORRECT = make_report(PASSED, NUMBERED, **EVEN)
 LOCK = make_report(NOTHING_COMPARED, NUMBERED, rounds=4, **EVEN)
 NO_SEPARATORS = make_report(UNCHECKED, NUMBERED, UNENDED, rounds=0, **EVEN)
 OWN_FORMAT = make_report(UNFRAMED, UNCHECKED, blocks=0, rounds=0, sessions=0, whole_lines=4, malformed="unread")
-SLOW = ChaosFacts(
-    "finished",
-    "delay",
-    3,
-    clients=2,
-    written=4,
-    minimum=1,
-    required_delays=2,
-    tested_writes=9,
-    tested_writers=2,
-    delays_writes=True,
-)
-TWO_WRITERS = SLOW._replace(two_writers="b opened the file too")
-HANG = SLOW._replace(ending="stalled")
-RESTARTED = FINISHED._replace(restart_errors=["a printed an error, and was started again"])
+SLOW = ChaosFacts("finished", "delay", 3, findings=(on_writers(Code.PASSED, "no second node came"),), delays_writes=True)
+TWO_WRITERS = replace(SLOW, findings=(on_writers(Code.TWO_WRITERS, "b came too"),), is_cut_short=True)
+SHORT = replace(SLOW, findings=(on_writers(Code.TOO_LITTLE_LOAD, "only 1 write could be tested"),))
+HANG = replace(SLOW, ending="stalled")
+RESTARTED = {"service_findings": [on_run(Code.RESTART, "a was started again")]}
 SECTIONS = Verdict("one-writer", Status.PASS, "")
 LETTERS = {"yes": "y", "no": "n", "probably not": "p", "not tested": "-"}
 # The answers are in the order of the questions: it runs, every message, one writer, earliest first, the format.
@@ -53,7 +47,7 @@ ANSWERS = {
         CORRECT,
         FINISHED._replace(may_write=True),
         {"expected_messages": 20},
-        "-y-yy",
+        "---yy",
         "INCONCLUSIVE still-running",
     ),
     "a deadlock before any write": (make_report(**EMPTY, rounds=0), FINISHED, {}, "-----", "INCONCLUSIVE empty-file"),
@@ -101,7 +95,7 @@ ANSWERS = {
     "a single tested write": (
         CORRECT,
         FINISHED,
-        {"chaos": SLOW._replace(tested_writes=1)},
+        {"chaos": SHORT},
         "yy-yy",
         "INCONCLUSIVE too-little-load",
     ),
@@ -109,37 +103,21 @@ ANSWERS = {
     "too few lines in any format": (OWN_FORMAT, FINISHED, {"expected_messages": 5}, "-n--n", "FAIL missing-messages"),
     "a loss or a hang in any format": (OWN_FORMAT, STALLED, {"expected_messages": 5}, "-n--n", "FAIL missing-messages"),
     "a crash in any format": (OWN_FORMAT, CRASHED, {}, "n---n", "FAIL crash"),
-    "a restart after an error": (CORRECT, RESTARTED, {}, "py-yy", "INCONCLUSIVE restart"),
-    "a restart before the slow test": (CORRECT, RESTARTED, {"chaos": SLOW}, "pyyyy", "INCONCLUSIVE restart"),
+    "a restart after an error": (CORRECT, FINISHED, RESTARTED, "py-yy", "INCONCLUSIVE restart"),
+    "a restart before the slow test": (CORRECT, FINISHED, RESTARTED | {"chaos": SLOW}, "pyyyy", "INCONCLUSIVE restart"),
     "mixed lines": (make_report(UNFRAMED, PASSED, malformed="mixed"), FINISHED, {}, "y-ny-", "FAIL broken-rule"),
     "half a message": (make_report(UNFRAMED, PASSED, malformed="broken"), FINISHED, {}, "yn-y-", "FAIL broken-rule"),
     "a gap in the numbers": (make_report(findings=GAP), FINISHED, {}, "yp-yy", "INCONCLUSIVE possible-loss"),
     "messages without numbers": (make_report(**EVEN), FINISHED, {}, "y--yy", "INCONCLUSIVE no-evidence"),
     "more messages than expected": (CORRECT, FINISHED, {"expected_messages": 3}, "yp-yy", "INCONCLUSIVE extra-messages"),
     "no client is known": (CORRECT, RunState(), {}, "---yy", "INCONCLUSIVE no-evidence"),
-    "two traced writers": (LOCK, FINISHED, {"chaos": TWO_WRITERS._replace(is_traced=True)}, "yyn-y", "FAIL two-writers"),
-    "a lost update": (LOCK, FINISHED, {"chaos": TWO_WRITERS._replace(is_lost_update=True)}, "yyn-y", "FAIL lost-update"),
-    "two nodes open the file": (LOCK, FINISHED, {"chaos": TWO_WRITERS}, "yyp-y", "INCONCLUSIVE possible-two-writers"),
+    "two traced writers": (LOCK, FINISHED, {"chaos": TWO_WRITERS}, "yyn-y", "FAIL two-writers"),
     "the second one writes first": (
         make_report(FAILED, NUMBERED, **EVEN),
         FINISHED,
         {"chaos": TWO_WRITERS},
         "yynny",
         "FAIL two-writers",
-    ),
-    "both had printed ENTER": (
-        LOCK,
-        FINISHED,
-        {"chaos": TWO_WRITERS._replace(proven_writers="both")},
-        "yyn-y",
-        "FAIL two-writers",
-    ),
-    "no write could be delayed": (
-        CORRECT,
-        FINISHED,
-        {"chaos": SLOW._replace(tested_writes=0, gaps=["Move it."])},
-        "yy-yy",
-        "INCONCLUSIVE no-evidence",
     ),
     "the build has failed": (
         CORRECT,

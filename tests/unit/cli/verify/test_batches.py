@@ -10,9 +10,9 @@ import pytest
 from node_runtime.protocol.blocks import SEPARATOR
 from tests.support.verify_builders import blocks, write_short_history
 from votesync_cli.verify.client_starts import ClientStart, ClientStarts
-from votesync_cli.verify.findings import Violations
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.reader import BlockBatch, read_blocks
+from votesync_cli.verify.rule_result import Violations
 from votesync_cli.verify.rules_file import FramingChecker, RoundOrderChecker, SessionOrderChecker
 from votesync_cli.verify.rules_history import HistoryChecker
 

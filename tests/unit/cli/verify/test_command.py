@@ -49,7 +49,7 @@ def test_exit_code_2_for_an_invalid_option(tmp_path):
 
 def test_exit_code_3_for_an_empty_file(tmp_path):
     out = run(tmp_path, write_output(tmp_path, b""), code=3).stdout
-    assert out == "INCONCLUSIVE: the file is empty, so there is nothing to check.\n"
+    assert out.startswith("INCONCLUSIVE: the file is empty, so there is nothing to check.\nTo check the whole run, run ")
 
 
 def test_exit_code_4_for_an_unreadable_file(tmp_path):

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from tests.support.journal_builders import chain, write
-from tests.support.verify_builders import blocks, file_of, good_rounds, write_histories, write_output
+from tests.support.verify_builders import add_result, blocks, file_of, good_rounds, write_histories, write_output
 from tests.support.vote_builders import NODES, load_logs, logs_of
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.diagnosis import diagnose
@@ -37,7 +37,7 @@ def evidence(tmp_path_factory):
 def diagnosed(directory, data, evidence):
     path = write_output(directory, data)
     with contextlib.chdir(directory):
-        return diagnose(replace(check(path, evidence), file="output.txt"), path, evidence, can_restore=True)
+        return add_result(diagnose(replace(check(path, evidence), file="output.txt"), path, evidence, can_restore=True))
 
 
 def sentences(report):
@@ -93,8 +93,8 @@ Line 13 was changed after it was written.
   decided | Mensagem: client 0 time: 1001 - message: 2
 
 output.txt violates no-loss, no-invention, agreement (50 messages in 10 rounds).
-FAIL: the file violates no-loss, no-invention, agreement (50 messages in 10
-rounds).
+FAIL: an acknowledged message is not in the file; the file has a message that no
+client sent; the file and what the nodes have stored differ.
 To get back what was decided, move the file away. The nodes write it again:
   mv output.txt damaged-1.txt
   votesync up
@@ -214,7 +214,7 @@ def test_a_file_is_not_blamed_if_the_clients_confirm_it_against_the_journals(tmp
 
 
 def test_the_verdict_stands_if_the_file_cannot_be_read_again(tmp_path, evidence):
-    report = diagnose(check(write_output(tmp_path, GOOD[:-9]), evidence), tmp_path, evidence)
+    report = add_result(diagnose(check(write_output(tmp_path, GOOD[:-9]), evidence), tmp_path, evidence))
     assert (report.exit_code, report.diagnoses) == (1, ())
     assert report.notes[-1].startswith("The file could not be compared with the journals")
 

@@ -15,7 +15,7 @@ from tests.support.journal_builders import TAG, chain, write
 from tests.support.portable_storage import PortableStorage
 from tests.support.verify_builders import file_of, good_rounds, verdicts, write_output
 from tests.support.vote_builders import load_logs, logs_of
-from votesync_cli.verify.journal_evidence import JournalReader
+from votesync_cli.verify.journal_evidence import NodeJournal
 from votesync_cli.verify.rules_journal import JournalChecker, KnownFile, find_journal_dirs
 
 ROWS = good_rounds(4, sessions=1)
@@ -219,7 +219,7 @@ def test_checkpoints_of_one_round_have_to_be_equal_and_readable(tmp_path):
 
 def read_journal(directory):
     with write_output(directory, b"").open("rb") as file:
-        journal = JournalReader(file.fileno(), directory / "cluster_sync_1")
+        journal = NodeJournal(file.fileno(), directory / "cluster_sync_1")
         journal.read()
     return journal
 
@@ -324,7 +324,7 @@ def test_a_journal_that_cannot_be_opened_proves_nothing(tmp_path):
 def test_a_list_of_members_counts_only_while_its_round_is_in_the_journal(tmp_path, kept, voters):
     old = [ROUNDS[0], change_voters(ROUNDS[0], 1)]
     with write_output(tmp_path, file_of(ROWS)).open("rb") as file:
-        journal = JournalReader(file.fileno(), tmp_path)
+        journal = NodeJournal(file.fileno(), tmp_path)
         journal.apply_frame(0, old, 1)
         journal.apply_frame(kept, chain(ROWS[1:], old[kept - 1]), 0)
     assert journal.voters(2) == voters

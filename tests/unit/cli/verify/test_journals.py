@@ -16,7 +16,7 @@ from votesync_cli.result import CommandResult
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.rules_journal import find_journal_dirs
 from votesync_cli.verify.self_test import self_test
-from votesync_cli.verify.verdict import Report, Status, Verdict
+from votesync_cli.verify.verdict import Status, Verdict
 
 ROUNDS = good_rounds(10)
 
@@ -100,7 +100,7 @@ def test_the_self_test_of_a_growing_file_does_without_the_journals_that_are_ahea
     evidence = Evidence(journals=find_journal_dirs(tmp_path))
     assert isinstance(self_test(path, evidence, rounds[5].end), CommandResult)
     path.write_bytes(file_of(ROUNDS)[:-1])
-    assert isinstance(self_test(path, evidence), Report)
+    assert self_test(path, evidence).failed
 
 
 def test_invariant_23_the_hint_may_be_behind_what_was_decided(tmp_path):

@@ -164,8 +164,8 @@ def test_a_rule_names_the_evidence_that_it_lacks(tmp_path, evidence, rule, resul
 
 
 def test_a_missing_file_fails_only_if_it_had_content(tmp_path):
-    assert check_missing(tmp_path / "file", Evidence(recorded_size=1)).exit_code == 1
-    assert check_missing(tmp_path / "file", Evidence(recorded_size=0)).exit_code == 3
+    assert check_missing(tmp_path / "file", Evidence(recorded_size=1)).failed
+    assert check_missing(tmp_path / "file", Evidence(recorded_size=0)).is_empty
 
 
 WITHOUT_SPACE = ROUND.replace(b"Container 0 \n", b"Container 0\n")

@@ -21,10 +21,9 @@ from tests.support.verify_builders import (
 )
 from tests.support.vote_builders import load_logs, logs_of
 from votesync_cli.cluster.project.node_kinds import EDITED, WITHOUT_PEERS
-from votesync_cli.sections.reader import CriticalSection, Marker, PrintedSections, explain_unusable_sections
+from votesync_cli.sections.reader import CriticalSection, Marker, PrintedSections
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
-from votesync_cli.verify.run_facts import summarize_file
 
 
 def test_mixed_lines_show_an_overlap_that_the_printed_sections_do_not(tmp_path):
@@ -88,18 +87,17 @@ def test_further_sections_suggest_no_loss_if_something_else_explains_them(tmp_pa
     sections = PrintedSections([CriticalSection(1, 2, 0), CriticalSection(3, 4, 1)])
     histories = read_histories([write_short_history(tmp_path, sent)]) if sent else None
     checked = check(write_output(tmp_path, data), Evidence(histories, sections=sections, **CUSTOM), size)
-    assert summarize_file(checked).problems == []
+    assert checked.findings == ()
 
 
 SECTION = CriticalSection(1, 2, 0)
 AMBIGUOUS = [Marker(3, "ENTER", 1, 1, "RE", "REENTER 3")]
-NOTHING_PRINTED = PrintedSections(obstacle=explain_unusable_sections((), lines=()))
 
 
 @pytest.mark.parametrize(
     ("data", "printed", "text"),
     [
-        pytest.param(ROUND, PrintedSections([SECTION], ignored=AMBIGUOUS), "No two nodes", id="a section for each message"),
+        pytest.param(ROUND + BLOCK, PrintedSections([SECTION]), "covers only 1 of 2", id="a message has no section"),
         pytest.param(
             ROUND + BLOCK,
             PrintedSections([SECTION], ignored=AMBIGUOUS),
@@ -107,16 +105,17 @@ NOTHING_PRINTED = PrintedSections(obstacle=explain_unusable_sections((), lines=(
             id="an ignored line may be the missing section",
         ),
         pytest.param(ROUND, PrintedSections(obstacle="it is garbled"), "not checked: it is garbled.", id="unusable output"),
-        pytest.param(ROUND, NOTHING_PRINTED, "Mutual exclusion was not checked", id="the nodes print nothing"),
     ],
 )
 def test_a_note_says_how_far_mutual_exclusion_was_checked(tmp_path, data, printed, text):
-    (finding,) = report(tmp_path, data, sections=printed, **CUSTOM).findings
-    assert text in finding.sentence
+    (note,) = report(tmp_path, data, sections=printed, **CUSTOM).notes
+    assert text in note
 
 
 def test_nodes_that_log_votes_are_not_asked_to_print_sections(tmp_path):
-    assert not report(tmp_path, ROUND, sections=NOTHING_PRINTED, votes=load_logs(logs_of([])), **CUSTOM).findings
+    assert not report(
+        tmp_path, ROUND, sections=PrintedSections(obstacle="it is garbled"), votes=load_logs(logs_of([])), **CUSTOM
+    ).notes
 
 
 @pytest.mark.parametrize("data", [FREE_FORM + SEPARATOR, ROUND.replace(b"time: 1", b"time: 1.5")], ids=["no time", "decimals"])
@@ -143,4 +142,4 @@ def test_further_sections_suggest_a_loss_if_the_histories_do_not_rule_it_out(tmp
     """The nodes have printed two sections, and the file has only message 1 of client a."""
     sections = PrintedSections([SECTION, CriticalSection(3, 4, 1)])
     checked = report(tmp_path, ROUND, [write_short_history(tmp_path, sent, session)], sections=sections, **CUSTOM)
-    assert summarize_file(checked).problems == ["messages may be missing"]
+    assert [finding.text for finding in checked.findings] == ["messages may be missing"]

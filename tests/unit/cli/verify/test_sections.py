@@ -18,7 +18,7 @@ from votesync_cli.sections.reader import (
     find_overlaps,
     read_sections,
 )
-from votesync_cli.verify.findings import RuleResult, Violations
+from votesync_cli.verify.rule_result import RuleResult, Violations
 from votesync_cli.verify.rules_sections import choose_result
 from votesync_cli.verify.verdict import Coverage
 
@@ -144,7 +144,7 @@ def test_fewer_sections_than_messages_do_not_pass(tmp_path):
 def test_sections_that_cannot_overlap_prove_nothing(tmp_path, outputs, reason):
     row, text = verify(tmp_path, outputs)
     assert (row["status"], row["coverage"]["checked"]) == ("NOT CHECKED", 0)
-    assert f"Mutual exclusion was not checked: {reason}" in text
+    assert f"The ENTER and LEAVE lines were not checked: {reason}" in text
 
 
 def test_nodes_that_print_no_sections_get_only_the_answer(tmp_path):
@@ -234,7 +234,7 @@ def print_named(name, sections):
 def test_an_ambiguous_line_is_quoted_and_nothing_is_claimed(tmp_path, outputs, quoted):
     row, text = verify(tmp_path, outputs)
     assert row["status"] == "NOT CHECKED"
-    assert f"Mutual exclusion was not checked: {quoted}" in text
+    assert f"The ENTER and LEAVE lines were not checked: {quoted}" in text
     assert "No two nodes" not in text
 
 

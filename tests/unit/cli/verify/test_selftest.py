@@ -14,7 +14,7 @@ from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.promises import RULES
 from votesync_cli.verify.self_test import DAMAGES, HISTORY_DAMAGES, DamageTrial, TrialDamage, self_test, trial_table
-from votesync_cli.verify.verdict import Report, Status
+from votesync_cli.verify.verdict import Status
 from votesync_cli.views.page import render_page_text as text_of
 
 ROUNDS = good_rounds(20, sessions=NODES)
@@ -68,8 +68,7 @@ def test_with_only_the_file_it_shows_which_damage_needs_more_evidence(tmp_path):
 
 def test_a_file_with_violations_gets_a_normal_report(tmp_path):
     result = self_test(write_output(tmp_path, file_of(ROUNDS)[:-1]), Evidence())
-    assert isinstance(result, Report)
-    assert result.exit_code == 1
+    assert [verdict.rule for verdict in result.failed] == ["complete"]
 
 
 def test_a_file_without_a_pair_of_blocks_is_inconclusive(tmp_path):

@@ -7,10 +7,7 @@ import pytest
 
 from tests.support.verify_builders import file_of, good_rounds, report, write_histories
 from tests.support.vote_builders import NODES, load_logs, logs_of
-from votesync_cli.notes import Note
 from votesync_cli.verify.promises import RULES
-from votesync_cli.verify.verdict import add_notes
-from votesync_cli.verify.wording import NO_VOTE_EVENTS
 from votesync_cli.views.page import render_page_text
 
 ROUNDS = good_rounds(10, sessions=NODES)
@@ -24,19 +21,14 @@ def below_table(result):
 
 def test_a_pass_has_the_table_and_one_sentence(tmp_path):
     result = report(tmp_path, GOOD, write_histories(tmp_path, ROUNDS), votes=load_logs(logs_of(ROUNDS)))
-    result = add_notes(replace(result, last_round=12), Note(NO_VOTE_EVENTS, repeats_table=True))
+    result = replace(result, last_round=12)
     assert below_table(result) == []
-    assert below_table(add_notes(result, Note("A note."))) == ["A note."]
+    assert below_table(result.add_remarks("A note.")) == ["A note."]
 
 
 @pytest.mark.parametrize(("last_round", "end"), [(10, "in 10 rounds)."), (12, "in 10 rounds, not counting empty rounds).")])
 def test_the_text_says_which_rounds_it_counts(tmp_path, last_round, end):
     assert replace(report(tmp_path, GOOD), last_round=last_round).sentence.endswith(end)
-
-
-def test_whether_a_note_is_shown_does_not_depend_on_its_text(tmp_path):
-    result = add_notes(report(tmp_path, GOOD), Note("The same."), Note("The same.", repeats_table=True))
-    assert below_table(result) == ["The same."]
 
 
 def test_a_sentence_says_how_far_it_was_checked(tmp_path):

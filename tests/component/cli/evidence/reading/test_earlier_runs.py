@@ -19,12 +19,12 @@ from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.earlier_runs import read_vote_logs
 from votesync_cli.evidence.reading.finders import find_recorded_evidence
 from votesync_cli.evidence.runs import recorder, store
-from votesync_cli.operations.verification import CheckOptions, check_run
+from votesync_cli.operations.verification import check_run
 
 
 def verify(evidence):
     """Return the number of rounds whose votes were checked, and the notes."""
-    report = check_run(evidence, CheckOptions(saves="never")).report
+    report = check_run(evidence).report
     assert not report.failed
     coverage = next(verdict.coverage for verdict in report.verdicts if verdict.rule == "majority")
     return coverage.checked if coverage else 0, " ".join(report.notes)

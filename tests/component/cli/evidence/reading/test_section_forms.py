@@ -39,8 +39,8 @@ JUDGE = """
 import json, pathlib, sys
 if pathlib.Path("votesync_cli/evidence/reading/finders.py").exists():
     from votesync_cli.evidence.reading.finders import find_recorded_evidence as find
-    from votesync_cli.operations.verification import CheckOptions, check_run
-    check = lambda run: check_run(run, CheckOptions(saves="never")).report
+    from votesync_cli.operations.verification import check_run
+    check = lambda run: check_run(run).report
 else:
     if pathlib.Path("votesync_cli/evidence/reading").is_dir():  # 0.13.0
         from votesync_cli.evidence.reading import checking, evidence
@@ -50,8 +50,7 @@ else:
     check = lambda run: checking.check_file(run, checking.read_for_checker(run))
 statuses = {}
 for path in pathlib.Path(sys.argv[1]).iterdir():
-    rows = check(find(path)).to_json()
-    statuses[path.name] = next(row["status"] for row in rows if row.get("rule") == "one-writer")
+    statuses[path.name] = next(each.status for each in check(find(path)).verdicts if each.rule == "one-writer")
 print(json.dumps(statuses))
 """
 

@@ -8,14 +8,14 @@ import pytest
 
 from tests.support.cli import votesync
 from tests.support.stored_verdicts import store_failure, store_observations
-from tests.support.successive_runs import NOON, Lab
+from tests.support.successive_runs import Lab
 from tests.support.verify_builders import write_histories
-from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.finders import find_recorded_evidence
 from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.runs.verdicts import RunVerdict, make_failure_row, read_verdict, write_verdict
-from votesync_cli.verify.answers import Code, Finding, Question
-from votesync_cli.verify.conclusion import decide
+from votesync_cli.evidence.runs.verdicts import read_verdict, update_verdict
+from votesync_cli.lab.grade.run_store import make_failure_row
+from votesync_cli.verify.decision import decide
+from votesync_cli.verify.finding import Code, Finding, Question
 from votesync_cli.views.timeline.page import describe_verdict
 
 
@@ -38,7 +38,7 @@ def collect_verdicts(run):
         {0: "PASS", 1: "FAIL", 3: "INCONCLUSIVE"}[votesync(directory, "verify", "--run", "latest", code=None).returncode],
         json.loads(votesync(directory, "runs", "--json").stdout)["verdict"],
         json.loads(votesync(directory, "runs", "show", "--json").stdout)["verdicts"]["verdict"],
-        describe_verdict(RunReader(find_recorded_evidence(run)).read_saved_verdict())["verdict"],
+        describe_verdict(find_recorded_evidence(run).read_result())["verdict"],
     }
 
 
@@ -51,7 +51,7 @@ def replace_text(run, old, new):
 def test_what_grade_saw_stands_although_the_evidence_passes(tmp_path, run, promise, is_of_older_version):
     store_failure(run, promise, "a node misbehaved", origin_mono=7)
     if is_of_older_version:
-        row = make_failure_row(promise, "a node misbehaved", "grade")
+        row = make_failure_row(promise, "a node misbehaved")
         del row["found_by"]
         (run / store.VERDICT).write_text(json.dumps({"verify": [row, {"verdict": "FAIL", "origin_mono": 7}]}), "utf-8")
     assert collect_verdicts(run) == {"FAIL"}
@@ -71,9 +71,8 @@ def test_a_failed_run_whose_nodes_wrote_no_file_fails(run):
 @pytest.mark.parametrize(("code", "verdict"), [(Code.CRASH, "FAIL"), (Code.RESTART, "INCONCLUSIVE"), (Code.PASSED, "PASS")])
 def test_what_only_chaos_saw_stands_although_the_evidence_passes(run, code, verdict):
     assert collect_verdicts(run) == {"PASS"}
-    store_observations(run, Finding.of(Question.RUNS, code, "node 1 exited"), record="/home/me/x")
+    store_observations(run, Finding(Question.RUNS, code, "node 1 exited"))
     assert collect_verdicts(run) == {verdict}
-    assert "/home" not in (run / store.VERDICT).read_text("utf-8")
 
 
 def test_a_failure_outlasts_its_evidence_but_not_a_repair_of_the_file(run):
@@ -89,25 +88,25 @@ def test_a_failure_that_report_finds_replaces_a_stored_pass(tmp_path, run):
     votesync(tmp_path, "verify", "--run", "latest")
     replace_text(run, b"message: 1", b"message: 7")
     votesync(tmp_path, "report", "--run", "latest")
-    assert read_verdict(run).result == "FAIL"
+    assert read_verdict(run).conclusion.result == "FAIL"
 
 
-def test_a_stored_pass_is_kept_but_is_no_evidence(tmp_path, run):
+def test_a_stored_pass_is_no_evidence(tmp_path, run):
     votesync(tmp_path, "verify", "--run", "latest")
     shutil.rmtree(run / store.VOTES)
     totals = json.loads(votesync(tmp_path, "verify", "--run", "latest", "--json").stdout.splitlines()[-1])
     assert "majority" in totals["not_checked"]
-    assert "majority" not in read_verdict(run).rows[-1]["not_checked"]
+    assert "majority" in read_verdict(run).rows[-1]["not_checked"]
 
 
 @pytest.mark.parametrize(("word", "shown"), [("PASS", ""), ("INCONCLUSIVE", ""), ("FAIL", "FAIL")])
-def test_the_page_shows_a_verdict_on_a_shorter_file_as_outdated_unless_it_failed(run, word, shown):
+def test_the_page_shows_a_verdict_on_a_shorter_file_as_outdated_unless_it_is_a_crash(run, word, shown):
     rule = {"rule": "framing", "status": "FAIL" if word == "FAIL" else "PASS", "detail": ""}
-    code = {"PASS": Code.PASSED, "INCONCLUSIVE": Code.POSSIBLE_LOSS, "FAIL": Code.BROKEN_RULE}[word]
-    conclusion = decide([Finding.of(Question.MESSAGES, code, "1 message in 1 round")], [Question.MESSAGES])
-    verdict = RunVerdict().with_rules([rule, {"verdict": word, "size": 10, "blocks": 1, "rounds": 1}])
-    write_verdict(run, verdict.with_conclusion(conclusion, "verify", NOON))
-    on_page = describe_verdict(RunReader(find_recorded_evidence(run)).read_saved_verdict())
+    code = {"PASS": Code.PASSED, "INCONCLUSIVE": Code.POSSIBLE_LOSS, "FAIL": Code.CRASH}[word]
+    conclusion = decide([Finding(Question.MESSAGES, code, "1 message in 1 round")], [Question.MESSAGES])
+    rows = [rule, {"verdict": word, "size": 10, "blocks": 1, "rounds": 1}]
+    update_verdict(run, lambda verdict: verdict.with_result(conclusion, "verify", rows))
+    on_page = describe_verdict(find_recorded_evidence(run).read_result())
     assert on_page["verdict"] == shown
-    assert ("has grown" in on_page["text"]) == ("1 message in 1 round" in on_page.get("before", "")) == (word != "FAIL")
+    assert ("has changed" in on_page["text"]) == ("1 message in 1 round" in on_page.get("before", "")) == (word != "FAIL")
     assert collect_verdicts(run) == {"PASS"}, "after a check of the whole file"

@@ -8,37 +8,37 @@ from threading import Event
 import pytest
 
 from tests.support.cli import ROOT, votesync
-from votesync_cli.verify.answers import TITLES, Code, Finding, Question, Reply
-from votesync_cli.verify.conclusion import NEEDS_MESSAGES, NEEDS_ONE_WRITER, NodeRow, decide
+from votesync_cli.verify.decision import TITLES, NodeRow, decide
+from votesync_cli.verify.finding import Code, Finding, Question, Reply
 
 SCRIPT = runpy.run_path(str(ROOT / "examples/check_projects.py"))
 Run = SCRIPT["Run"]
-UNTESTED_LOCK = Finding.of(Question.WRITERS, Code.NO_EVIDENCE, "two writers show only in the test with slow nodes")
-TWO_WRITERS = Finding.of(Question.WRITERS, Code.TWO_WRITERS, "b wrote too")
-CRASH = Finding.of(Question.RUNS, Code.CRASH, "node3 crashed")
+UNTESTED_LOCK = Finding(Question.WRITERS, Code.NO_EVIDENCE, "two writers show only in the test with slow nodes")
+TWO_WRITERS = Finding(Question.WRITERS, Code.TWO_WRITERS, "b wrote too")
+CRASH = Finding(Question.RUNS, Code.CRASH, "node3 crashed")
 UNSORTED = Finding.of_broken_rule("order", "a round is not sorted")
-STILL_RUNNING = Finding.of(Question.RUNS, Code.STILL_RUNNING, "client is still running")
-TOO_FEW_WRITES = Finding.of(Question.WRITERS, Code.TOO_LITTLE_LOAD, "only 1 write could be tested")
-LOSS = Finding.of(Question.MESSAGES, Code.MISSING_MESSAGES, "the nodes wrote 29 messages, and 30 were expected")
+STILL_RUNNING = Finding(Question.RUNS, Code.STILL_RUNNING, "client is still running")
+TOO_FEW_WRITES = Finding(Question.WRITERS, Code.TOO_LITTLE_LOAD, "only 1 write could be tested")
+LOSS = Finding(Question.MESSAGES, Code.MISSING_MESSAGES, "the nodes wrote 29 messages, and 30 were expected")
 
 
 def build_run(findings, needs, command, idle_nodes=()):
     """Return a run in which each question without a finding has the answer yes."""
-    passes = [Finding.of(question, Code.PASSED, "it holds") for question in Question]
+    passes = [Finding(question, Code.PASSED, "it holds") for question in Question]
     row = decide([*findings, *passes], needs)._replace(idle_nodes=idle_nodes).to_json()
     return Run(row, list(SCRIPT["list_details"](row)), command)
 
 
 def calm_run(*findings, idle_nodes=()):
-    return build_run([*findings, UNTESTED_LOCK], NEEDS_MESSAGES, "votesync verify", idle_nodes)
+    return build_run([*findings, UNTESTED_LOCK], [Question.RUNS, Question.MESSAGES], "votesync verify", idle_nodes)
 
 
 def slow_run(*findings):
-    return build_run(findings, NEEDS_ONE_WRITER, "votesync chaos")
+    return build_run(findings, [Question.RUNS, Question.WRITERS], "votesync chaos")
 
 
 def failed_start(error):
-    return calm_run(Finding.of(Question.RUNS, Code.FAILED_START, "it failed"))._replace(
+    return calm_run(Finding(Question.RUNS, Code.FAILED_START, "it failed"))._replace(
         details=[error], command="votesync up --fresh"
     )
 

@@ -18,13 +18,13 @@ from votesync_cli.lab.live.checker import FileChecker
 from votesync_cli.lab.live.feed import RoundFeed
 from votesync_cli.lab.live.hub import EventHub
 from votesync_cli.lab.live.runner import CommandCancelled, run_program, run_votesync
-from votesync_cli.verify.answers import Code, Finding, Question
-from votesync_cli.verify.conclusion import decide
+from votesync_cli.verify.decision import decide
+from votesync_cli.verify.finding import Code, Finding, Question
 
 
 def make_output(code, *rules, next_step=""):
     """Return what `verify --json` gives for this finding."""
-    conclusion = decide([Finding.of(Question.RUNS, code, "the reason")], [Question.RUNS])._replace(next_step=next_step)
+    conclusion = decide([Finding(Question.RUNS, code, "the reason")], [Question.RUNS])._replace(next_step=next_step)
     text = "\n".join(map(json.dumps, [*rules, conclusion.to_json()]))
     return subprocess.CompletedProcess([], conclusion.result.exit_code, text, "")
 

@@ -11,7 +11,7 @@ from votesync_cli.evidence.reading.stall import describe_failures
 def describe(*endings, are_ours):
     nodes = [ServiceState(f"n{node}", "node", node, "exited", **ending) for node, ending in enumerate(endings)]
     failures = find_failures(nodes, lambda _: (), are_nodes_ours=are_ours)
-    return [note.sentence for note in describe_failures(failures, NUMBERED)]
+    return list(describe_failures(failures, NUMBERED))
 
 
 @pytest.mark.parametrize(

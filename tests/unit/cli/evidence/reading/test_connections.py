@@ -7,6 +7,7 @@ import pytest
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.open_ports import NetworkCounters, OpenPorts, OpenSocket
 from votesync_cli.evidence.reading.connections import ServiceNetwork, build_service_table, find_obstacle
+from votesync_cli.result import align_table
 
 
 def see(name, before, after=None, *, host="::", kind="tcp", health="", unanswered=()):
@@ -50,19 +51,24 @@ def test_nodes_that_have_written_need_no_connections_of_their_own():
     assert find_obstacle([*PASSIVE, see("client0", (1, 0, 0))], has_written=True) is None
 
 
+def format_table(*arguments, **options):
+    table, *_ = build_service_table(*arguments, **options)
+    return align_table(table)
+
+
 def test_the_table_has_what_is_known_and_fits():
     networks = [see("node0", (4, 3, 2), host="::1"), ServiceNetwork(REFUSED.service)]
-    assert str(build_service_table(networks, {"node0": "ready"}, 80)).splitlines()[:3] == [
+    assert format_table(networks, {"node0": "ready"}, 80) == [
         "SERVICE  STATE    PORTS           TRIED  FAILED  ACCEPTED  LAST LINE",
         "node0    running  localhost:5000      4       3         2  ready",
         "client0  running  -                   -       -         -  -",
     ]
-    assert str(build_service_table(networks[1:], {}, 80)) == "SERVICE  STATE\nclient0  running"
+    assert format_table(networks[1:], {}, 80) == ["SERVICE  STATE", "client0  running"]
 
 
 def test_a_last_line_in_chinese_is_shortened_by_its_columns():
-    table = build_service_table([ServiceNetwork(REFUSED.service)], {"client0": "开" * 15 + "关" * 15}, 50)
-    assert table.rows.rows == (("client0", "开" * 10 + "…" + "关" * 10),)
+    (table,) = build_service_table([ServiceNetwork(REFUSED.service)], {"client0": "开" * 15 + "关" * 15}, 50)
+    assert table.rows == (("client0", "开" * 10 + "…" + "关" * 10),)
 
 
 @pytest.mark.parametrize(
@@ -73,5 +79,5 @@ def test_a_last_line_in_chinese_is_shortened_by_its_columns():
     ],
 )
 def test_a_service_takes_one_line_on_a_narrow_terminal(has_obstacle, row):
-    table = build_service_table(CONNECTED, {"node0": "round 12: waiting for the vote of node 1"}, 60, has_obstacle=has_obstacle)
-    assert str(table).splitlines()[1] == row
+    table = format_table(CONNECTED, {"node0": "round 12: waiting for the vote of node 1"}, 60, has_obstacle=has_obstacle)
+    assert table[1] == row

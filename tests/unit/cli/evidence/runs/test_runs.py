@@ -338,13 +338,14 @@ def test_an_invalid_age_is_rejected(text):
 def test_the_list_marks_the_latest_and_incomplete_runs(tmp_path):
     made(tmp_path, NOON, missing=("output.txt",), messages=1234)
     newest = made(tmp_path, NOON + HOUR)
-    listing = run_listing(str(tmp_path), [RunSummary.from_run(run, newest) for run in store.all_runs(tmp_path)])
+    listing = run_listing(str(tmp_path), [RunSummary.from_run(run, newest, lambda _: None) for run in store.all_runs(tmp_path)])
     first = text_of(listing.page).splitlines()[1]
     assert "kept*" in first
     assert "1,234" in first
     assert "latest is" not in text_of(listing.page), "the last one, as one expects"
     other = run_listing(
-        str(tmp_path), [RunSummary.from_run(run, store.all_runs(tmp_path)[0]) for run in store.all_runs(tmp_path)]
+        str(tmp_path),
+        [RunSummary.from_run(run, store.all_runs(tmp_path)[0], lambda _: None) for run in store.all_runs(tmp_path)],
     )
     assert f"`latest` refers to run {store.all_runs(tmp_path)[0].name}." in text_of(other.page)
     assert [(row["state"], row["latest"], row["verdict"]) for row in listing.to_json()] == [

@@ -113,8 +113,9 @@ def test_chaos_of_0_19_0_keeps_what_only_it_has_seen(tmp_path):
     wrong = ["node 1 exited unexpectedly", "output.txt violates order (2 blocks in 1 round)."]
     stored = conclude("FAIL", "one_writer", "yes", "no second node came") | {"verdict": "FAIL", "wrong": wrong}
     verdict = read_stored_verdict(tmp_path, chaos=[stored | {"facts": {"chaos": {"ended_at": 7.5}}}])
-    assert [(each.code, each.text) for each in verdict.observations] == [("passed", "no second node came"), ("crash", wrong[0])]
-    assert (verdict.result, verdict.observed_at) == ("FAIL", 7.5)
+    (test,) = verdict.read_facts().tests
+    assert [(each.code, each.text) for each in test.findings] == [("passed", "no second node came"), ("crash", wrong[0])]
+    assert (verdict.conclusion.result, test.ended_at) == ("FAIL", 7.5)
 
 
 @pytest.mark.parametrize(
@@ -127,16 +128,30 @@ def test_chaos_of_0_19_0_keeps_what_only_it_has_seen(tmp_path):
 )
 def test_the_conclusion_of_0_18_0_is_that_of_chaos_while_it_holds(tmp_path, checked, result):
     chaos = CRASH | {"verdict": "INCONCLUSIVE", "facts": {"file": {"size": 99}}}
-    assert read_stored_verdict(tmp_path, verify=[checked], chaos=[chaos]).result == result
+    assert read_stored_verdict(tmp_path, verify=[checked], chaos=[chaos]).conclusion.result == result
 
 
 @pytest.mark.parametrize(
     "damage", [{"answers": 7}, {"answers": [{"question": "new"}]}, {"wrong": 7}, {"facts": {"chaos": 7}}, {"facts": 7}]
 )
 def test_a_damaged_record_of_chaos_leaves_the_verdict_of_the_rules(tmp_path, damage):
-    assert read_stored_verdict(tmp_path, verify=[{"verdict": "PASS"}], chaos=[{"verdict": "PASS"} | damage]).result == "PASS"
+    assert (
+        read_stored_verdict(tmp_path, verify=[{"verdict": "PASS"}], chaos=[{"verdict": "PASS"} | damage]).conclusion.result
+        == "PASS"
+    )
 
 
 @pytest.mark.parametrize("chaos", [7, [7]])
 def test_a_record_of_chaos_without_rows_leaves_the_verdict_of_the_rules(tmp_path, chaos):
-    assert read_stored_verdict(tmp_path, verify=[{"verdict": "PASS"}], chaos=chaos).result == "PASS"
+    assert read_stored_verdict(tmp_path, verify=[{"verdict": "PASS"}], chaos=chaos).conclusion.result == "PASS"
+
+
+@pytest.mark.parametrize(("expected", "seen"), [(12, 12), (13, 13)], ids=["the first content set it up", "it was a turn"])
+def test_what_0_20_0_has_stored_beside_its_result_becomes_the_facts_of_the_run(tmp_path, expected, seen):
+    broken = {"rule": "order", "status": "FAIL", "detail": ""}
+    observation = {"question": "one_writer", "answer": "no", "code": "two-writers", "text": "both came"}
+    stored = {"verify": [broken, {"size": 9}], "sha256": "a", "observations": [observation], "expected_messages": expected}
+    facts = read_stored_verdict(tmp_path, format=2, turns={"seen": 12, "first_contents": 1}, **stored).read_facts()
+    assert [(each.row, each.sha256) for each in facts.broken_rules] == [(broken, "a")]
+    assert [(each.size, each.expected) for each in facts.file_states] == [(9, expected)]
+    assert [(test.findings[0].code, test.turns.seen) for test in facts.tests] == [("two-writers", seen)]

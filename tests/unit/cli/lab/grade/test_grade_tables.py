@@ -22,7 +22,7 @@ from votesync_cli.lab.grade.setup import GradeSetup
 from votesync_cli.lab.grade.trial import PhaseOutcome, ReaderViolation, Reply, SplitWriting, Trial, TrialFault, WrongLastSeq
 from votesync_cli.sections.reader import CriticalSection
 from votesync_cli.verify.promises import RULES
-from votesync_cli.verify.verdict import Counterexample, Place, Report, Status, Verdict
+from votesync_cli.verify.verdict import CheckedFile, Counterexample, Place, Status, Verdict
 
 FIRST, LATER = sent_message("c0", 1, 0, 1), sent_message("c1", 1, 2, 3)
 WAITING = sent_message("c0", 1, 0)
@@ -37,7 +37,7 @@ FIRST_UNWRITTEN = {"phase_outcomes": (replace(IN_TIME, late=(("c0", 1),)),), "pr
 
 
 def make_report(status, rules=RULES, places=()):
-    return Report(
+    return CheckedFile(
         "file",
         9,
         2,

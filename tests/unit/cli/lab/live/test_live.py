@@ -21,8 +21,8 @@ from votesync_cli.lab.live.feed import MAX_ROUNDS, MAX_WAIT, SETTLE_SECONDS, WRI
 from votesync_cli.lab.live.file_reader import SharedFileReader
 from votesync_cli.lab.live.guard import GUEST_PAUSE, MAX_GUEST_RATE, MAX_TEXT, Guard
 from votesync_cli.lab.live.log_filter import read_state_lines
-from votesync_cli.verify.answers import Code, Finding, Question
-from votesync_cli.verify.conclusion import decide
+from votesync_cli.verify.decision import decide
+from votesync_cli.verify.finding import Code, Finding, Question
 from votesync_cli.views.timeline.diagram import ARROW_KINDS, draw_timeline
 from votesync_cli.views.timeline.page import ShownMessage, assemble_page, describe_verdict
 from votesync_cli.views.timeline.recorded_page import MAX_PAGE_ROUNDS, RecordedPage
@@ -114,7 +114,7 @@ def test_no_text_can_end_the_script_and_nothing_else_may_run():
 
 
 def conclude(reason):
-    return decide([Finding.of(Question.RUNS, reason, "the reason")], [Question.RUNS]).to_json()
+    return decide([Finding(Question.RUNS, reason, "the reason")], [Question.RUNS]).to_json()
 
 
 def test_a_verdict_is_quoted_as_verify_words_it():

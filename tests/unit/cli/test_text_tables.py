@@ -1,7 +1,6 @@
-"""A table in a note is aligned by the columns that a terminal shows."""
+"""A table in a message is aligned by the columns that a terminal shows."""
 
-from votesync_cli.notes import align_table
-from votesync_cli.result import Table
+from votesync_cli.result import Table, align_table
 
 
 def test_chinese_text_takes_two_columns_for_each_character():

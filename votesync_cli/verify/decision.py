@@ -7,8 +7,8 @@ from enum import StrEnum
 from typing import Any, NamedTuple
 
 from votesync_cli.debug_log import suppress_and_log
-from votesync_cli.result import PagePart, Quote, Table
-from votesync_cli.verify.answers import FAILURES, Answer, Code, Finding, Question, Reply, read_answers
+from votesync_cli.result import PagePart, Table
+from votesync_cli.verify.finding import FAILURES, Code, Finding, Question, Reply, Step
 from votesync_cli.verify.next_step import show_next_step
 
 
@@ -25,11 +25,21 @@ class Result(StrEnum):
         return {Result.PASS: 0, Result.FAIL: 1, Result.INCONCLUSIVE: 3}[self]
 
 
-# The questions for which a check needs a "yes".
-NEEDS_MESSAGES = (Question.RUNS, Question.MESSAGES)  # `verify` and `chaos`
-NEEDS_ONE_WRITER = (Question.RUNS, Question.WRITERS)  # the slow test, and a file in the user's own format
-NEEDS_FORMAT = (Question.FORMAT,)  # a file outside a project
-NEEDS_EVERYTHING = tuple(Question)  # --strict
+TITLES = {
+    Question.RUNS: "Starts and runs?",
+    Question.MESSAGES: "Every message, once?",
+    Question.WRITERS: "One writer at a time?",
+    Question.ORDER: "Earliest time first?",
+    Question.FORMAT: "Assignment's format?",
+}
+
+
+class Answer(NamedTuple):
+    """The worst reply to a question. The `evidence` is a clause with the facts that support it."""
+
+    question: Question
+    answer: Reply
+    evidence: str
 
 
 class NodeRow(NamedTuple):
@@ -42,7 +52,7 @@ class NodeRow(NamedTuple):
 
 
 class Conclusion(NamedTuple):
-    """What a check has shown. A run keeps it, and displays only format it.
+    """What a check has shown. Displays only format it, and no later check reads it.
 
     Attributes:
         result: PASS, FAIL or INCONCLUSIVE.
@@ -89,21 +99,27 @@ class Conclusion(NamedTuple):
         }
 
 
-def decide(findings: Iterable[Finding], needs: Collection[Question]) -> Conclusion:
-    """Return the result of a check that `needs` a "yes" for these questions. A question without findings is not tested."""
+def decide(findings: Iterable[Finding], needs: Collection[Question], steps: Mapping[Step, str] | None = None) -> Conclusion:
+    """Return the result of a check that `needs` a "yes" for these questions. A question without findings is not tested.
+
+    The next step is the advice of the findings that decide, followed by the text that `steps` has for their code.
+    """
+    steps = steps or {}
     found = list(dict.fromkeys(findings))
     asked = {finding.question for finding in found}
-    found += [Finding(each, Reply.NOT_TESTED, Code.NO_EVIDENCE, "nothing shows it") for each in Question if each not in asked]
+    found += [Finding(question, Code.NO_EVIDENCE, "nothing shows it") for question in Question if question not in asked]
     found.sort(key=lambda finding: (list(Reply).index(finding.answer), list(Code).index(finding.code)))
+    relevant = [finding for finding in found if finding.answer in FAILURES or finding.question in needs]
+    reason = relevant[0].code if relevant else Code.PASSED
+    deciding = [finding for finding in relevant if finding.code is reason]
+    result = {Reply.NO: Result.FAIL, Reply.YES: Result.PASS}.get(reason.reply, Result.INCONCLUSIVE)
+    lacks_only_count = all(finding.needs_count or finding.answer is Reply.YES for finding in relevant)
+    if result is Result.INCONCLUSIVE and lacks_only_count and steps.get(Step.COUNT):
+        step = steps[Step.COUNT]
+    else:
+        step = " ".join(filter(None, [*dict.fromkeys(finding.advice for finding in deciding), steps.get(reason.step)]))
     answers = [_choose_answer(question, found) for question in Question]
-    for finding in found:
-        if finding.answer in FAILURES or (finding.answer is Reply.NOT_TESTED and finding.question in needs):
-            result = Result.FAIL if finding.answer is Reply.NO else Result.INCONCLUSIVE
-            same = (each for each in found if each.code is finding.code and each.answer is finding.answer)
-            deciding = [each for each in same if each.answer in FAILURES or each.question in needs]
-            return Conclusion(result, finding.code, _join_texts(deciding), answers, found)
-    clause = _join_texts(finding for finding in found if finding.question in needs)
-    return Conclusion(Result.PASS, Code.PASSED, clause, answers, found)
+    return Conclusion(result, reason, _join_texts(deciding), answers, found, step)
 
 
 def _choose_answer(question: Question, ordered: Sequence[Finding]) -> Answer:
@@ -134,10 +150,21 @@ def read_conclusion(fields: Mapping[str, Any]) -> Conclusion | None:
     return None
 
 
+def read_answers(rows: Iterable[Mapping[str, str]]) -> list[Answer]:
+    """Return the answers in the field `answers` of `--json`."""
+    return [Answer(Question(row["question"]), Reply(row["answer"]), str(row["evidence"])) for row in rows]
+
+
+def build_answer_table(answers: Sequence[Answer], findings: Sequence[Finding] = ()) -> Table:
+    """Return a row for each answer. The questions that a file in the user's own format leaves open share the last row."""
+    own_row = {finding.question for finding in findings if finding.code is not Code.OWN_FORMAT} | {Question.FORMAT}
+    shown = [each for each in answers if each.question in own_row or not findings]
+    rows = tuple((TITLES[each.question], each.answer.value, each.evidence) for each in shown)
+    return Table(("question", "answer", "evidence"), rows)
+
+
 def show_idle_nodes(nodes: Sequence[NodeRow]) -> Iterator[PagePart]:
-    """Yield the first error that may have ended a node, and then a row for each node."""
-    if failed := next((node for node in nodes if node.error_lines), None):
-        yield from (Quote(tuple((failed.name, line) for line in failed.error_lines)), "")
+    """Yield a row for each node."""
     if any(node.writes for node in nodes):
         yield Table(("node", "writes", "last line"), tuple((node.name, node.writes, node.last_line or "-") for node in nodes))
     elif nodes:

@@ -1,0 +1,240 @@
+"""Observes what a start, a stop or `down` would hide: the failures of services, and a file that has stopped.
+
+A check and those commands observe with the same code, and add the new facts to the run.
+"""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from functools import cache, partial
+from typing import Any, NamedTuple
+
+from node_runtime.file_system import file_size
+from votesync_cli.cluster.deploy.exits import read_output
+from votesync_cli.cluster.deploy.failures import Failure, find_failures, has_crashed, has_ended, has_finished
+from votesync_cli.cluster.engines.base import Engine, ServiceState
+from votesync_cli.cluster.project.project_files import HISTORY_DIR
+from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.errors import VotesyncError
+from votesync_cli.evidence.reading.evidence import NO_OVERRIDES, RunEvidence
+from votesync_cli.evidence.reading.file_growth import FileGrowth
+from votesync_cli.evidence.reading.following import read_file_stamp
+from votesync_cli.evidence.reading.open_messages import find_open_messages
+from votesync_cli.evidence.reading.service_findings import SeenFailure
+from votesync_cli.evidence.reading.stall import (
+    IDLE_SECONDS,
+    STALL_SECONDS,
+    Pause,
+    find_run_failures,
+    list_stalled,
+    make_pause,
+)
+from votesync_cli.evidence.runs import recorder, store
+from votesync_cli.evidence.runs.extent import files_in
+from votesync_cli.evidence.runs.logs import read_file_lines
+from votesync_cli.evidence.runs.starts import Start
+from votesync_cli.evidence.runs.verdicts import OUTDATED, RunVerdict, update_verdict
+from votesync_cli.jsonlines import parse_json_lines, pick_attributes
+from votesync_cli.printed_errors import escape_for_terminal, find_main_error
+from votesync_cli.unanswered_message import UnansweredMessage
+from votesync_cli.verify.questions import describe_unfinished_work
+from votesync_cli.verify.run_facts import IdleNode
+from votesync_cli.verify.stored_facts import FileState, ServiceFailure, StoredFacts
+
+_MARGIN_S = 3.0  # between an event and the time that is recorded for it
+
+
+class Observation(NamedTuple):
+    """How a run stands: all its `failures`, the `new_failures` that it has not stored yet, and its file."""
+
+    failures: Sequence[SeenFailure]
+    new_failures: tuple[ServiceFailure, ...]
+    file_state: FileState
+    idle_nodes: Sequence[IdleNode]
+    pause: Pause
+
+    def list_new_facts(self, stored: StoredFacts) -> StoredFacts:
+        """Return what the run has to store. A file that simply grows is no news."""
+        state = self.file_state
+        last = stored.file_states[-1] if stored.file_states else FileState()
+        matters = state.is_appended or any(each.has_stopped or each.error_times or each.expected for each in (state, last))
+        return StoredFacts(self.new_failures, (state,) if matters and state != last else ())
+
+
+def record_facts(
+    engine: Engine, project: ComposeProject, services: Sequence[ServiceState], *, is_appended: bool = False
+) -> None:
+    """Store with the run how its `services` stand. Call this before any of them is started, stopped or removed."""
+    if not (services and project.nodes):
+        return
+    with store.warn_on_failure("the state of the run is not recorded"):
+        history = project.shared_dir / HISTORY_DIR
+        found = RunEvidence(project.name, project.output, file_size(project.output), history, None, NO_OVERRIDES)
+        found = replace(found, node_kind=project.node_kind, run=store.current_run(project), project=project, engine=engine)
+        found = replace(found, is_remote=bool(engine.hosts), observed_at=time.time(), services=services)
+        found = replace(found, read_output=cache(partial(read_output, engine, project)))
+        began_at = min(each.started_at or 0.0 for each in services)
+        unanswered = [] if project.node_kind.is_built_in else find_open_messages(history, began_at, time.time())
+        stored = found.read_verdict().read_facts()
+        seen = observe_run(found, list_stalled(unanswered), stored)
+        if is_appended:
+            seen = seen._replace(file_state=replace(seen.file_state, is_appended=True))
+        new = seen.list_new_facts(stored)
+        if new == StoredFacts():
+            return
+        recorder.ensure_open_run(project, engine.name)
+        if run := store.current_run(project):
+            update_verdict(run.path, partial(_add_facts, new), [project.directory])
+
+
+def _add_facts(new: StoredFacts, verdict: RunVerdict) -> RunVerdict:
+    """Return the verdict with new facts. An error that a node prints changes no stamp, but outdates the last result too."""
+    has_errors = new.failures or any(state.error_times for state in new.file_states)
+    return replace(verdict.add_facts(new), stamp=OUTDATED) if has_errors else verdict.add_facts(new)
+
+
+def observe_run(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage], stored: StoredFacts) -> Observation:
+    """Return how a run stands that has `stored` these facts. Raises: OSError."""
+    now = run_evidence.stopped_at or run_evidence.observed_at or 0.0
+    reported = find_run_failures(run_evidence, unanswered)
+    present = reported if run_evidence.node_kind.is_built_in else _add_silent_restarts(reported, run_evidence.services)
+    known = {_identify(failure): (failure, fact.seen_at) for fact in stored.failures for failure in _rebuild_failure(fact)}
+    new = [failure for failure in present if _identify(failure) not in known and _may_count(failure)]
+    known |= {_identify(failure): (failure, now) for failure in new}
+    identities = set(map(_identify, present))
+    failures = [
+        SeenFailure(failure, seen_at, key not in identities, _is_intended(run_evidence, failure.service, seen_at))
+        for key, (failure, seen_at) in known.items()
+    ]
+    facts = tuple(
+        ServiceFailure(pick_attributes(each.service, *store.SERVICE_FIELDS), tuple(run_evidence.read_output(each.service)), now)
+        for each in new
+    )
+    pause = make_pause(run_evidence, unanswered, reported)
+    file_state, idle_nodes = _observe_file(run_evidence, pause, len(unanswered), stored.file_states[-1:])
+    return Observation(failures, facts, replace(file_state, seen_at=now), idle_nodes, pause)
+
+
+def _may_count(failure: Failure) -> bool:
+    """Return False for a service that was only stopped."""
+    service = failure.service
+    return bool(failure.error or has_crashed(service) or service.restarts or (failure.is_ours and service.exit_code))
+
+
+def _identify(failure: Failure) -> object:
+    """Return what tells one failure from the next. A series of crashes and restarts counts as one."""
+    service = failure.service
+    return service.service, service.exit_code, "restarted" if service.restarts else service.started_at
+
+
+def _rebuild_failure(fact: ServiceFailure) -> list[Failure]:
+    with suppress_and_log(TypeError, ValueError):  # it is damaged
+        services = [ServiceState(**fact.state)]
+        return _add_silent_restarts(find_failures(services, lambda _: fact.output), services)
+    return []
+
+
+def _add_silent_restarts(failures: Sequence[Failure], services: Sequence[ServiceState]) -> list[Failure]:
+    """Add the nodes that were started again without having printed an error, as after a crash in C."""
+    known = {failure.service.service for failure in failures}
+    silent = (each for each in services if each.role == "node" and each.restarts and each.service not in known)
+    return [*failures, *(Failure(node, None, ()) for node in silent)]
+
+
+def _is_intended(run_evidence: RunEvidence, service: ServiceState, seen_at: float) -> bool:
+    """Return whether votesync has ended a service. A command records that afterwards, so another one may see the end first."""
+    names = {service.service, run_evidence.project.to_evidence_name(service.service) if run_evidence.project else ""}
+    actions = [row for row in _read_actions(run_evidence) if row.get("what") in names]
+    before = [row for row in actions if row["ts"] <= seen_at]
+    nearest = [*before[-1:], *actions[len(before) :][:1]]
+    return any(row.get("verb") in ("kill", "stop") for row in nearest) or is_under_chaos(run_evidence, seen_at)
+
+
+def is_under_chaos(run_evidence: RunEvidence, moment: float) -> bool:
+    """Return whether a fault of `chaos` was active at this Unix time."""
+    run = run_evidence.run or run_evidence.last_run
+    if run is None:
+        return False
+    records = run_evidence.project.paths.chaos if run_evidence.project else run.path / store.CHAOS
+    files = [file for name in run.chaos for file in files_in(records / name / "deeds.jsonl")]
+    for row in parse_json_lines(read_file_lines(*files)):
+        match row:
+            case {"begun": float(begun), "ended": float(ended)} if begun - _MARGIN_S <= moment <= ended + _MARGIN_S:
+                return True
+    return False
+
+
+def _read_actions(run_evidence: RunEvidence) -> list[dict[str, Any]]:
+    directory = run_evidence.record_directory
+    rows = parse_json_lines(read_file_lines(*files_in(directory / store.MANUAL_ACTIONS))) if directory else ()
+    return [row for row in rows if isinstance(row.get("ts"), int | float)]
+
+
+def _is_stopped(service: ServiceState) -> bool:
+    return service.state == "paused" or (has_ended(service) and not has_finished(service))
+
+
+def _observe_file(
+    run_evidence: RunEvidence, pause: Pause, unanswered: int, last: Sequence[FileState]
+) -> tuple[FileState, Sequence[IdleNode]]:
+    """Return the state of the file, and the user's nodes that still run if it has stopped."""
+    file = run_evidence.file
+    services = [each for each in run_evidence.services if each.role in ("node", "client")]
+    starts = sorted(f"{each.service} {float(each.started_at or 0)}" for each in services if not _is_stopped(each))
+    state = FileState(run_evidence.size, Start.at(file, run_evidence.size).digest, tuple(starts))
+    same = next((each for each in last if (each.size, each.digest) == (state.size, state.digest)), state)
+    state = replace(state, expected=same.expected, shortfall=same.shortfall, is_appended=same.is_appended)
+    if run_evidence.node_kind.is_built_in:
+        return state, ()
+    nodes = _list_idle_nodes(services, pause)
+    if run_evidence.has_recorded_services:  # a record has the times neither of the last write nor of printed lines
+        return same if same.starts == state.starts else state, [_read_idle_node(run_evidence, node, same) for node in nodes]
+    idle_nodes = [_read_idle_node(run_evidence, node, None) for node in nodes]
+    if error_times := {node.name: node.error_at for node in idle_nodes if node.error_at}:
+        state = replace(state, error_times=error_times, written_at=read_file_stamp(file)[1] / 1e9)
+    if (pause.is_stalled or idle_nodes) and not (_has_faults(run_evidence, services) or run_evidence.is_remote):
+        hang = _describe_hang(run_evidence, unanswered) if pause.is_stalled else ""
+        state = replace(state, has_stopped=True, quiet_seconds=pause.seconds, hang=hang)
+    return state, idle_nodes
+
+
+def _list_idle_nodes(services: Sequence[ServiceState], pause: Pause) -> list[ServiceState]:
+    """Return the nodes that still run, if the pause is long."""
+    clients = [each for each in services if each.role == "client"]
+    have_clients_ended = clients and all(map(has_ended, clients))
+    if pause.seconds < (STALL_SECONDS if have_clients_ended else IDLE_SECONDS):
+        return []
+    return sorted((each for each in services if each.role == "node" and not has_ended(each)), key=lambda node: node.id)
+
+
+def _has_faults(run_evidence: RunEvidence, services: Sequence[ServiceState]) -> bool:
+    return any(map(_is_stopped, services)) or any(row.get("verb") == "fault" for row in _read_actions(run_evidence))
+
+
+def _describe_hang(run_evidence: RunEvidence, unanswered: int) -> str:
+    """Return a clause on what is unfinished in a file that has stopped, if anything is."""
+    file = run_evidence.file
+    growth = FileGrowth(file, 0.0)
+    has_open_round = bool(growth.messages and growth.count_open_messages())
+    changed_at = read_file_stamp(file if file.exists() else file.parent)[1] / 1e9  # the user may have removed it
+    started_at = max(each.started_at or 0 for each in run_evidence.services)
+    is_empty = not run_evidence.size and changed_at < started_at + _MARGIN_S
+    return describe_unfinished_work(unanswered=unanswered, has_open_round=has_open_round, is_empty=is_empty)
+
+
+def _read_idle_node(run_evidence: RunEvidence, node: ServiceState, recorded: FileState | None) -> IdleNode:
+    """Return what a node has printed last. The time of its traceback is `recorded`, or else the engine knows it."""
+    lines = run_evidence.read_output(node)
+    last_line = escape_for_terminal(next((line for line in reversed(lines) if line.strip()), ""))
+    error = find_main_error(lines)
+    if error is None:
+        return IdleNode(node.service, last_line)
+    printed_at = recorded.error_times.get(node.service, 0.0) if recorded else 0.0
+    if run_evidence.engine and run_evidence.project and recorded is None:
+        with suppress_and_log(VotesyncError):
+            logged = run_evidence.engine.logs(run_evidence.project, [node.service], follow=False, since=None)
+            printed_at = max((line.ts for line in logged if error.message in line.line), default=0.0)
+    return IdleNode(node.service, last_line, [escape_for_terminal(line) for line in error.lines], printed_at)
