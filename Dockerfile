@@ -1,6 +1,6 @@
 # check=skip=UndefinedVar
 # The image of the nodes and clients. Any image with Python 3.11 or newer will do as its base.
-ARG BASE_IMAGE=python:3.12-slim
+ARG BASE_IMAGE=python:3.15-slim
 FROM ${BASE_IMAGE}
 USER root
 WORKDIR /opt/votesync

@@ -1,4 +1,4 @@
-# Written by votesync, digest d6d6f8dcd7d134dc. Edit it as you like: `votesync up` and `docker compose up` run what it says.
+# Written by votesync, digest a5929486f374419b. Edit it as you like: `votesync up` and `docker compose up` run what it says.
 # Nodes vote on the order of the messages; clients send them; the result is shared_data/output.txt.
 # More variables of a node: ELECTION_MIN_MS, ELECTION_MAX_MS, HEARTBEAT_MS, TURN_TIMEOUT_MS, ACK_TIMEOUT_MS, DEMO_ROUNDS,
 # ROUNDS_IN_FLIGHT, ROUND_MESSAGES, WRITER_TURNS, QUEUE_MESSAGES, SEGMENT_BYTES, CHECKPOINT_BYTES, FAULTS, SEED.
@@ -12,7 +12,7 @@ x-votesync:
   clients: null
   messages: 50
   in_flight: 1
-  base_image: "python:3.12-slim"
+  base_image: "python:3.15-slim"
   publish: null
   standalone: true
   pinned: true
@@ -36,7 +36,7 @@ x-logging: &logging
 x-build: &build
   context: .
   args:
-    BASE_IMAGE: "${VOTESYNC_BASE_IMAGE:-python:3.12-slim}"
+    BASE_IMAGE: "${VOTESYNC_BASE_IMAGE:-python:3.15-slim}"
 
 x-service: &service
   build: *build

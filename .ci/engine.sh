@@ -189,7 +189,7 @@ make_base_image() {
   fi
   # Nothing of this machine belongs into the image: its package source, its
   # name, its resolver. Caches, manuals and translations are left out for size.
-  # Bytecode is left out because python:3.12-slim, which users get, has none.
+  # Bytecode is left out because python:3.15-slim, which users get, has none.
   chmod 755 "$rootfs"
   tar -C "$rootfs" --one-file-system --numeric-owner \
     --exclude='./var/cache/apt/*' --exclude='./var/lib/apt/lists/*' \

@@ -1,6 +1,6 @@
 """Measures how much later a node makes its first write under the tracer of the slow test: python -m benchmarks.traced_start
 
-It needs Docker, and VOTESYNC_BASE_IMAGE or python:3.12-slim. For Java, it mounts the JDK of this machine's `javac`.
+It needs Docker, and VOTESYNC_BASE_IMAGE or python:3.15-slim. For Java, it mounts the JDK of this machine's `javac`.
 """
 
 import contextlib
@@ -20,7 +20,7 @@ from votesync_cli.cluster.engines.context import open_project
 from votesync_cli.global_options import GlobalOptions
 
 RUNS = 7
-IMAGE = os.environ.get("VOTESYNC_BASE_IMAGE", "python:3.12-slim")
+IMAGE = os.environ.get("VOTESYNC_BASE_IMAGE", "python:3.15-slim")
 PYTHON = "import asyncio, json, logging, socket; socket.create_server(('', 7000)); open('/data/log', 'a').write('x')"
 JAVA = """public class Node { public static void main(String[] words) throws Exception {
     new java.net.ServerSocket(7000);

@@ -4,7 +4,7 @@ x-service: &service  # what all services have in common
   build:
     context: .
     args:
-      BASE_IMAGE: "${VOTESYNC_BASE_IMAGE:-python:3.12-slim}"
+      BASE_IMAGE: "${VOTESYNC_BASE_IMAGE:-python:3.15-slim}"
   volumes:
     - ./shared_data:/shared
     - .:/project:ro  # only shows who owns this folder; see the Dockerfile

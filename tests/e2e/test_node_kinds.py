@@ -76,7 +76,7 @@ def tour(request, tmp_path):
     """A project whose three nodes have written the messages 1 and 2."""
     kind = request.param
     is_on_docker = kind in DOCKER_KINDS
-    base = request.getfixturevalue("base_image") if is_on_docker else "python:3.12-slim"
+    base = request.getfixturevalue("base_image") if is_on_docker else "python:3.15-slim"
     name = f"vst{os.getpid()}-kind{request.param_index}"
     tour = Tour(kind, tmp_path / "tour", name, base)
     shutil.copy(PROGRAM, tour.directory / "node.py")

@@ -181,7 +181,7 @@ PROJECTS = [pytest.param("local", seed, marks=() if seed < len(DATA_MOUNTS) else
 
 @pytest.mark.parametrize(("engine_name", "seed"), [*PROJECTS, ("docker", 6), pytest.param("docker", 7, marks=pytest.mark.long)])
 def test_the_files_and_the_nodes_of_the_user_are_left_alone(request, tmp_path, engine_name, seed):
-    image = request.getfixturevalue("base_image") if engine_name == "docker" else "python:3.12-slim"
+    image = request.getfixturevalue("base_image") if engine_name == "docker" else "python:3.15-slim"
     project = Project(tmp_path / "home", seed, engine_name, image)
     try:
         project.run("down -v", 0, 0)

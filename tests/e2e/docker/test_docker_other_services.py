@@ -21,7 +21,7 @@ def follow_recipe(cluster, base_image):
     guide = (ROOT / "docs/guides/client.md").read_text(encoding="utf-8")
     assert 'votesync.open(history="/shared/history")' in guide
     (override,) = re.findall(r"```yaml\n(services:.*?)```", guide, re.DOTALL)
-    override = override.replace("python:3.12-slim", base_image).replace("1000:1000", cluster.project.nodes[0].user)
+    override = override.replace("python:3.15-slim", base_image).replace("1000:1000", cluster.project.nodes[0].user)
     (cluster.directory / "compose.override.yml").write_text(override)
     for package in "votesync", "node_runtime":
         shutil.copytree(ROOT / package, cluster.directory / "app" / "lib" / package)

@@ -1,7 +1,7 @@
 x-build: &build
   context: .
   args:
-    BASE_IMAGE: ${VOTESYNC_BASE_IMAGE:-python:3.12-slim}
+    BASE_IMAGE: ${VOTESYNC_BASE_IMAGE:-python:3.15-slim}
 
 services:
   peer1:

@@ -70,11 +70,11 @@ def test_a_command_is_never_wrapped():
 @pytest.mark.parametrize(
     "lines",
     [
-        pytest.param(["Run", "`docker pull python:3.12-slim`", "with network access."], id="in backticks"),
+        pytest.param(["Run", "`docker pull python:3.15-slim`", "with network access."], id="in backticks"),
         pytest.param(["Join", "(sudo usermod -aG docker $USER,", "then log in again)."], id="in parentheses"),
         pytest.param(["Build:", "DOCKER_BUILDKIT=1 docker build . -t a"], id="with a variable"),
         pytest.param(["First:", "cd '/home/al/labs, old (2) and new'"], id="with a quoted path"),
-        pytest.param(["Pull:", "docker pull python:3.12-slim.", "Then try again."], id="before another sentence"),
+        pytest.param(["Pull:", "docker pull python:3.15-slim.", "Then try again."], id="before another sentence"),
     ],
 )
 def test_a_command_of_another_program_stays_on_one_line(lines):

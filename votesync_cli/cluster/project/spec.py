@@ -27,7 +27,7 @@ LINKS_SERVICE = "links"  # the name of the service
 MAX_CUSTOM_NODES = 16  # lower than MAX_NODES, because the proxy has a link for each pair of nodes
 MAX_CLUSTER_NAME = 63  # characters
 BASE_IMAGE_VARIABLE = "VOTESYNC_BASE_IMAGE"
-DEFAULT_BASE_IMAGE = "python:3.12-slim"
+DEFAULT_BASE_IMAGE = "python:3.15-slim"
 WATCH_RATE = 1.0  # messages per second and client: slow enough to watch
 # A standalone project is watched in Compose's logs. The window lets the messages that clients send together share a round.
 STANDALONE_DEFAULTS = {"logs": "text", "round_window_ms": 200.0}
@@ -163,7 +163,7 @@ class ClusterSpec(Tunables):
             raise UsageError("--node has no command.", 'Name the command that starts a node: --node "python my_node.py".')
         for option, image in (("--base-image", self.base_image), ("--node-image", self.node_image or self.base_image)):
             if not _IMAGE.match(image):
-                raise UsageError(f"{option} {image!r} is not a valid image name.", "Use a name such as python:3.12-slim.")
+                raise UsageError(f"{option} {image!r} is not a valid image name.", "Use a name such as python:3.15-slim.")
         try:
             NodeConfig.from_env(self.node_environment(0))
         except ConfigError as error:

@@ -113,7 +113,7 @@ def test_a_standalone_project_has_nothing_of_its_author(tmp_path):
     assert str(tmp_path) not in (tmp_path / "compose.yml").read_text("utf-8")
     project = read_project(tmp_path)
     assert {(service.user, service.environment["LOGS"]) for service in project.services} == {("", "text")}
-    assert project.base_image == "python:3.12-slim"
+    assert project.base_image == "python:3.15-slim"
     assert read_project(tmp_path, VOTESYNC_BASE_IMAGE="teachers:1").base_image == "teachers:1"
 
 

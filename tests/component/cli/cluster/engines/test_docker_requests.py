@@ -89,8 +89,8 @@ def connected(directory, config):
 
 def project_with_base(fake, directory):
     """Return a generated project, whose base image the engine has."""
-    fake.on("GET", "/images/python:3.12-slim/json", {"Id": "sha256:0"})
-    return generated(directory, image=image_name("python:3.12-slim"))
+    fake.on("GET", "/images/python:3.15-slim/json", {"Id": "sha256:0"})
+    return generated(directory, image=image_name("python:3.15-slim"))
 
 
 def install_docker(directory, build="", *, has_buildx=False):

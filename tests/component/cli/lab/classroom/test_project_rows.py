@@ -136,7 +136,7 @@ def test_a_long_error_keeps_its_beginning_and_its_end(tmp_path):
     assert {"The build has failed.", "No such package.", "  votesync up --fresh"} <= set(lines)
 
 
-@pytest.mark.parametrize(("of_teacher", "image"), [("", "python:3.12-slim"), ("teachers", "teachers")])
+@pytest.mark.parametrize(("of_teacher", "image"), [("", "python:3.15-slim"), ("teachers", "teachers")])
 def test_a_submission_does_not_choose_the_image_that_holds_the_lease(tmp_path, monkeypatch, of_teacher, image):
     monkeypatch.setenv("VOTESYNC_BASE_IMAGE", of_teacher)
     if not of_teacher:

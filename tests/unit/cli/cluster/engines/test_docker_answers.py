@@ -25,7 +25,7 @@ def describe_pull(*events):
 
 def test_a_pull_adds_up_its_layers_and_has_a_total_once_every_size_is_known():
     assert describe_pull(
-        ("Pulling from library/python", "3.12-slim"),
+        ("Pulling from library/python", "3.15-slim"),
         ("Already exists", "a"),
         ("Pulling fs layer", "b"),
         ("Waiting", "c"),

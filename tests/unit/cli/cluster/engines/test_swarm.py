@@ -94,7 +94,7 @@ def test_a_service_gets_code_keys_and_one_volume_on_its_host(project):
     node = project.nodes[2]
     manager = SwarmManager(SimpleNamespace(configs=stored, secrets=stored, create_config=store, create_secret=store))
     files = [manager.ensure_file(project, name, b"", f"/{name}", is_secret=name == "key") for name in ("code", "key")]
-    request = service_request(project, node, Placement("0123", 9002, "net"), files, image="python:3.12-slim", run="ab")
+    request = service_request(project, node, Placement("0123", 9002, "net"), files, image="python:3.15-slim", run="ab")
     task, container = request["task_template"], request["task_template"]["ContainerSpec"]
     assert task["Placement"] == {"Constraints": ["node.labels.votesync.demo.cluster_sync_3==0123"]}
     assert container["Command"] == ["python3", "-m", "node_runtime", "supervise", "python3", "-m", "node_runtime", "node"]
@@ -114,7 +114,7 @@ def test_a_service_gets_code_keys_and_one_volume_on_its_host(project):
     assert {port["PublishMode"] for port in request["endpoint_spec"]["Ports"]} == {"host"}
 
 
-def item(image="python:3.12-slim"):
+def item(image="python:3.15-slim"):
     fields = {"service": "cluster_sync_1", "role": "node", "id": "0", "config-hash": "h", "port": "9000"}
     labels = {f"io.votesync.{name}": value for name, value in fields.items()}
     secrets = [{"File": {"Name": f"/run/secrets/votesync/{name}"}, "SecretName": name} for name in ("token", "key.pem")]
@@ -135,9 +135,9 @@ def task(state, error=""):
     [
         ([task("running"), task("failed", "boom")], "running", ""),
         (
-            [task("preparing"), task("rejected", "No such image: python:3.12-slim")],
+            [task("preparing"), task("rejected", "No such image: python:3.15-slim")],
             "dead",
-            "docker save python:3.12-slim | ssh vm1",
+            "docker save python:3.15-slim | ssh vm1",
         ),
         ([task("pending", "no suitable node")], "restarting", "no suitable node"),
         ([], "restarting", "not started it on vm1 yet"),
