@@ -50,12 +50,24 @@ def start_exec(api: APIClient, exec_id: str) -> contextlib.AbstractContextManage
 def open_stream(api: APIClient, connection: Any) -> Iterator[socket.socket]:
     """Yield a socket for a connection that the SDK has attached to a command or a container, and close that afterwards."""
     with contextlib.ExitStack() as cleanup:
-        sock = getattr(connection, "_sock", connection)
-        cleanup.callback(connection.close)
+        sock = _find_socket(connection)
+        cleanup.callback(close_stream, connection)
         cleanup.callback(_shut_down, sock)
         if api.base_url == NAMED_PIPE:
             sock = cleanup.enter_context(adapt_pipe(sock))
         yield sock
+
+
+def close_stream(connection: Any) -> None:
+    """Close a connection that the SDK has attached."""
+    if isinstance(connection, socket.SocketIO):  # the SDK's response flushes this later, and prints an error if it is closed
+        socket.close(_find_socket(connection).detach())
+    else:
+        connection.close()
+
+
+def _find_socket(connection: Any) -> Any:
+    return getattr(connection, "_sock", connection)
 
 
 def _shut_down(sock: socket.socket) -> None:
