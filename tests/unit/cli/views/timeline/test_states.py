@@ -119,9 +119,9 @@ def test_a_recorded_page_knows_of_a_kill_after_which_the_node_never_started():
 
 def test_a_long_message_ends_with_an_ellipsis():
     maker = FakeCluster(3)
-    maker.run_overlapping_rounds(1, [(0, "a", 1, "x" * 160), (0, "a", 2, "y" * 161)])
+    maker.run_overlapping_rounds(1, [(0, "a", 1, "x" * 200), (0, "a", 2, "y" * 201)])
     (row,) = page_data(maker)["rounds"]
-    assert [message.text for message in row[10]] == ["x" * 160, "y" * 160 + "…"]
+    assert [message.text for message in row[10]] == ["x" * 200, "y" * 200 + "…"]
 
 
 def test_simultaneous_failures_are_one_sentence_so_that_the_outlook_fits_beside_it():
