@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import os
 import secrets
 import shlex
 import statistics
@@ -152,8 +153,9 @@ def measure_commands(
                         names = only if program is programs[-1] else ()
                         columns[program.source].append(_measure_column(program, plan.size, names, repetitions))
             finally:
-                down = programs[0].time_command("down")  # it removes the vote logs, so a log has it only at its last mark
-            columns[sources[0]][-1]["rows"]["down"] = _summarize("down", [down])
+                # This removes the vote logs, so a log has the row only at its last mark.
+                down = _measure_row("down", partial(programs[0].time_command, "down"), 1)
+            columns[sources[0]][-1]["rows"]["down"] = down
     for source in sources[1:]:
         say(f"\n{source}:\n\n{render_commands({'columns': columns[source], 'runs': repetitions})}")
     return {"columns": columns[sources[0]], "runs": repetitions}
@@ -187,7 +189,7 @@ def _measure_column(program: Program, size: int, only: Sequence[str], repetition
     for name, measure in program.list_rows(content.count(b"\n", 0, middle + 1)).items():
         if name in only or not only:
             try:
-                rows[name] = _summarize(name, [measure() for _ in range(repetitions)])
+                rows[name] = _measure_row(name, measure, repetitions)
             except BenchmarkError as error:  # the log took minutes to write, so the other rows are still measured
                 say(f"{name}: {error}")
                 rows[name] = {"has_failed": True}
@@ -195,9 +197,13 @@ def _measure_column(program: Program, size: int, only: Sequence[str], repetition
     return {"engine": program.engine, "size": size, **counts, "rows": rows}
 
 
-def _summarize(name: str, runs: Sequence[Figures]) -> dict[str, float]:
-    times, peaks = zip(*runs, strict=True)
-    figures = {"seconds": round(statistics.median(times), 2)}
+def _measure_row(name: str, measure: Callable[[], Figures], repetitions: int) -> dict[str, float]:
+    """Return the figures of a row. Its processor time leaves out the engine, and depends less on how busy the machine is."""
+    before = os.times()
+    times, peaks = zip(*(measure() for _ in range(repetitions)), strict=True)
+    after = os.times()
+    used = after.children_user + after.children_system - before.children_user - before.children_system
+    figures = {"seconds": round(statistics.median(times), 2), "processor_seconds": round(used / repetitions, 2)}
     if None not in peaks:
         figures["peak_mb"] = round(max(peaks))
     say(f"{name}: {json.dumps(figures)}")

@@ -7,7 +7,7 @@ import os
 import sys
 
 _INTERRUPTED = 130
-_GC_THRESHOLD = 50_000  # new objects between two collections; most objects of a command are modules and classes, which stay
+_GC_THRESHOLD = 250_000  # new objects between two collections: more than the modules, or a window of decoded rounds, consist of
 
 
 def main() -> None:

@@ -1,6 +1,5 @@
 """The data of the page for a made-up run."""
 
-from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.views.timeline.diagram import draw_timeline
 from votesync_cli.views.timeline.recorded_page import RecordedPage
 
@@ -18,5 +17,5 @@ def page_data(maker, recording=None):
     recording = recording or maker.recording()
     diagram = draw_timeline(recording)
     rounds = range(min(recording.traces, default=0), max(recording.traces, default=-1) + 1)
-    page = RecordedPage(diagram, recording.events, rounds, parse_file_rounds(maker.file_lines()))
+    page = RecordedPage(diagram, recording.events, rounds, maker.file_lines())
     return {"rounds": page.build_rows(diagram, recording.rounds_by_offset), **page.finish("title", ())}

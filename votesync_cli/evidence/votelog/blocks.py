@@ -77,28 +77,46 @@ class _Skipped:
         return _Skipped(self.size + len(text), self.lines + text.count(b"\n"), self.rounds + rounds, blocks)
 
 
-def parse_file_rounds(lines: Iterable[bytes], skipped: _Skipped | None = None) -> Iterator[FileRound]:
-    """Yield the rounds of a file. Lines that are neither part of a block nor a separator are counted but otherwise ignored."""
-    skipped = skipped or _Skipped()
-    session_counts = skipped.blocks.copy()
-    round_lines: list[bytes] = []
-    start = skipped.size
-    first_line = skipped.lines + 1
-    ordinal = skipped.rounds + 1
-    for line_number, line in enumerate(lines, first_line):
-        round_lines.append(line)
+_NOTHING_SKIPPED = _Skipped()
+
+
+class RoundText(NamedTuple):
+    """The `lines` of a round, not parsed yet. The other fields are as in `FileRound`."""
+
+    start: int
+    first_line: int
+    ordinal: int
+    lines: list[bytes]
+
+    def parse(self, session_counts: Counter[str]) -> FileRound:
+        """Return the round. Its blocks are numbered after the `session_counts`, and are added to them."""
+        data = b"".join(self.lines)
+        blocks = _parse_blocks(data, self.start, self.first_line, session_counts)
+        if self.lines[-1] != SEPARATOR:
+            return FileRound(self.start, self.first_line, None, None, self.ordinal, blocks)
+        last_line = self.first_line + len(self.lines) - 1
+        return FileRound(self.start, self.first_line, self.start + len(data), last_line, self.ordinal, blocks)
+
+
+def split_file_rounds(lines: Iterable[bytes], skipped: _Skipped = _NOTHING_SKIPPED) -> Iterator[RoundText]:
+    """Yield the text of each round of a file, and what follows the last separator."""
+    text = RoundText(skipped.size, skipped.lines + 1, skipped.rounds + 1, [])
+    for line in lines:
+        text.lines.append(line)
         if line == SEPARATOR:
-            data = b"".join(round_lines)
-            end = start + len(data)
-            blocks = _parse_blocks(data, start, first_line, session_counts)
-            yield FileRound(start, first_line, end, line_number, ordinal, blocks)
-            round_lines = []
-            start = end
-            first_line = line_number + 1
-            ordinal += 1
-    blocks = _parse_blocks(b"".join(round_lines), start, first_line, session_counts)
-    if blocks:
-        yield FileRound(start, first_line, None, None, ordinal, blocks)
+            yield text
+            text = RoundText(text.start + sum(map(len, text.lines)), text.first_line + len(text.lines), text.ordinal + 1, [])
+    if text.lines:
+        yield text
+
+
+def parse_file_rounds(lines: Iterable[bytes], skipped: _Skipped = _NOTHING_SKIPPED) -> Iterator[FileRound]:
+    """Yield the rounds of a file. Lines that are neither part of a block nor a separator are counted but otherwise ignored."""
+    session_counts = skipped.blocks.copy()
+    for text in split_file_rounds(lines, skipped):
+        round_ = text.parse(session_counts)
+        if round_.end is not None or round_.blocks:
+            yield round_
 
 
 def _parse_blocks(data: bytes, start: int, first_line: int, session_counts: Counter[str]) -> tuple[Block, ...]:

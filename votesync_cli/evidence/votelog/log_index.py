@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import re
 import zlib
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Container, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from votesync_cli.evidence.votelog.downtimes import Downtime
@@ -22,11 +22,14 @@ WINDOW_ROUNDS = 2000  # rounds that are decoded at a time when all of them are n
 CONTEXT = 8  # rounds on either side that are decoded too, since the events of neighboring rounds depend on each other
 
 _ROUND_LINE = re.compile(
-    rb'\{"ts":[\d.]+,"mono":\d+,"node":\d+,"event":"(?:'
+    rb'\{"ts":[\d.]+,"mono":\d+,"node":(?P<node>\d+),"event":"(?:'
     rb'(?:ballot|decided|grant|turn|written)","term":\d+|vote","term":\d+,"first":(?P<first>\d{1,18})(?=.*"ok":true)'
     rb'),"round":(?P<round>\d{1,18}),'
 )
+_WRITERS_LINE = re.compile(rb'\{"ts":[\d.]+,"mono":\d+,"node":\d+,"event":"(?:grant|turn)","term":\d+,"round":(\d{1,18}),')
 _OFFSET = re.compile(rb'"offset":(\d{1,18}),')
+
+_NodeLine = tuple[bytes, bytes]  # the number of a node, and a line of its log
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,7 +41,7 @@ class _Chunk:
 
     rounds: range
     offsets: range
-    outline: tuple[bytes, ...]
+    outline: tuple[_NodeLine, ...]
     compressed: bytes
 
 
@@ -77,11 +80,14 @@ class VoteLogIndex:
         """Return everything that happened between the rounds, without any round."""
         return self._limit_recording(self._outline, range(0))
 
-    def read_rounds(self, rounds: range) -> Recording:
-        """Return these rounds, and everything that happened between the rounds of the whole run."""
-        recording = self._decode(rounds, CONTEXT)
+    def read_rounds(self, rounds: range, drawn: Container[int] | None = None) -> Recording:
+        """Return these rounds, and everything that happened between the rounds of the whole run.
+
+        If only some rounds are `drawn`, the others lack their grants and turns.
+        """
+        recording = self._decode(rounds, CONTEXT, drawn)
         if any(view.state != "written" or view.quorum_us is None for view in recording.rounds[-MAX_LOST_ROUNDS:]):
-            return self._decode(rounds, MAX_LOST_ROUNDS)  # only later rounds show whether such a round was written or replaced
+            return self._decode(rounds, MAX_LOST_ROUNDS, drawn)  # only later rounds show whether it was written or replaced
         return recording
 
     def split_rounds(self) -> list[range]:
@@ -107,9 +113,12 @@ class VoteLogIndex:
             numbers.append(self._outline.rounds_by_offset[offset])
         return range(min(numbers), max(numbers) + 1) if numbers else range(0)
 
-    def _decode(self, rounds: range, later_rounds: int) -> Recording:
+    def _decode(self, rounds: range, later_rounds: int, drawn: Container[int] | None) -> Recording:
         context = range(rounds.start - CONTEXT, rounds.stop + later_rounds) if rounds else rounds
-        return self._limit_recording(build_recording(read_events(self._select_lines(context)), self._base), rounds)
+        lines = self._select_lines(context)
+        if drawn is not None:
+            lines = (line for line in lines if not (match := _WRITERS_LINE.match(line)) or int(match[1]) in drawn)
+        return self._limit_recording(build_recording(read_events(lines), self._base), rounds)
 
     def _limit_recording(self, recording: Recording, rounds: range) -> Recording:
         """Return a copy whose `traces` and `rounds` are only these. It has no messages yet, and shares the events."""
@@ -119,25 +128,26 @@ class VoteLogIndex:
 
     def _select_lines(self, rounds: range) -> Iterator[bytes]:
         """Yield the lines for these rounds. Of consecutive other chunks, it is enough to have one outline for all."""
-        others: list[bytes] = []
+        others: list[_NodeLine] = []
         for entry in self._entries:
             if isinstance(entry, _Chunk) and not rounds:
-                yield from entry.outline
+                yield from (line for _, line in entry.outline)
             elif isinstance(entry, _Chunk) and (entry.rounds.stop <= rounds.start or rounds.stop <= entry.rounds.start):
                 others += entry.outline
             else:
-                yield from _select_outline(others)
+                yield from (line for _, line in _select_outline(others))
                 others = []
                 yield from [entry] if isinstance(entry, bytes) else _decompress(entry)
-        yield from _select_outline(others)
+        yield from (line for _, line in _select_outline(others))
 
 
-def _select_outline(lines: list[bytes]) -> list[bytes]:
-    """Return the first and the last line of each node. All of `lines` are events of rounds, in their usual form."""
-    nodes = [line.split(b",", 3)[2] for line in lines]
-    first_lines = {nodes.index(node) for node in set(nodes)}
-    last_lines = {node: number for number, node in enumerate(nodes)}
-    return [lines[number] for number in sorted({*first_lines, *last_lines.values()})]
+def _select_outline(lines: Sequence[_NodeLine]) -> Iterator[_NodeLine]:
+    """Yield the first and the last line of each node."""
+    first_lines = dict(reversed(lines))
+    for node, last in dict(lines).items():
+        yield node, first_lines[node]
+        if last is not first_lines[node]:
+            yield node, last
 
 
 def _build_chunk(matches: list[re.Match[bytes]]) -> _Chunk:
@@ -149,7 +159,7 @@ def _build_chunk(matches: list[re.Match[bytes]]) -> _Chunk:
     return _Chunk(
         rounds=range(min(first_round, last_round), last_round + 1),
         offsets=range(min(offsets), max(offsets) + 1) if offsets else range(0),
-        outline=tuple(_select_outline(lines)),
+        outline=tuple(_select_outline([(match["node"], line) for match, line in zip(matches, lines, strict=True)])),
         compressed=zlib.compress(text, 1),
     )
 

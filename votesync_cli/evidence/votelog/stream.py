@@ -76,7 +76,7 @@ class VoteStream:
     def __init__(self, nodes: Iterable[int] = (), *, max_buffered: int = MAX_BUFFERED) -> None:
         self._nodes: dict[int, _NodeProgress] = {node: _NodeProgress() for node in nodes}
         self._max_buffered = max_buffered
-        self._reader = LogReader()
+        self.reader = LogReader()
         self._cluster = 0
         self._rounds = RoundAssembler()
         self._pending: list[_PendingEvent] = []
@@ -84,7 +84,7 @@ class VoteStream:
 
     def add_line(self, line: str | bytes, now: float = 0.0) -> Event | None:
         """Add a line that was read at `now`, and return its event. Lines that are not events are ignored."""
-        event = self._reader.read(line, now)
+        event = self.reader.read(line, now)
         if event is not None:
             self._add_event(event)
         return event

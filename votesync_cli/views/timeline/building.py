@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +14,6 @@ from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.reading.custom import read_custom_run
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.own_lines import read_own_lines
-from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.evidence.votelog.events import RoundEvent
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.recording import Recording, add_histories
@@ -61,11 +60,11 @@ def _write_long_page(reader: RunReader, index: VoteLogIndex, verdict: VerdictRow
     head, _, tail = render_page_data(placeholder).partition(encode_data(placeholder))
     outline = index.read_outline()
     events = [event for event in outline.events if not isinstance(event, RoundEvent)]
-    long_page = RecordedPage(draw_timeline(outline), events, index.rounds, parse_file_rounds(reader.evidence.file_lines()))
+    long_page = RecordedPage(draw_timeline(outline), events, index.rounds, reader.evidence.file_lines())
     long_page.diagram.notes += reader.describe_other_parts()
     yield head + '{"rounds":['
     separator = ""
-    for window in read_windows(index):
+    for window in read_windows(index, long_page.shown_rounds):
         if rows := long_page.add_window(window):
             yield separator + encode_data(rows)[1:-1]  # without the list's brackets
             separator = ","
@@ -76,9 +75,9 @@ def _write_long_page(reader: RunReader, index: VoteLogIndex, verdict: VerdictRow
     yield "]," + encode_data(summary)[1:] + tail  # without the opening brace, since the object is already open
 
 
-def read_windows(index: VoteLogIndex) -> Iterator[Recording]:
-    """Decode all rounds of a run, a window at a time, and show the progress."""
-    return map(index.read_rounds, track_progress(index.split_rounds(), "Reading the rounds"))
+def read_windows(index: VoteLogIndex, drawn: Container[int] | None = None) -> Iterator[Recording]:
+    """Decode all rounds of a run, a window at a time, and show the progress. `drawn` is as in `read_rounds`."""
+    return (index.read_rounds(rounds, drawn) for rounds in track_progress(index.split_rounds(), "Reading the rounds"))
 
 
 def build_timeline(reader: RunReader, recording: Recording, verdict: VerdictRows, scope: DiagramScope = WHOLE_RUN) -> Timeline:
@@ -101,7 +100,7 @@ def render_run_page(reader: RunReader, recording: Recording, verdict: VerdictRow
     """Return the timeline as an interactive page, with the file's messages and the verdict."""
     numbers = [span.round for span in timeline.rounds]
     rounds = range(min(numbers, default=0), max(numbers, default=-1) + 1)
-    page = RecordedPage(timeline, recording.events, rounds, parse_file_rounds(reader.evidence.file_lines()))
+    page = RecordedPage(timeline, recording.events, rounds, reader.evidence.file_lines())
     rows = page.build_rows(timeline, recording.rounds_by_offset) if timeline.has_votes else page.build_exchange_rows()
     evidence = reader.evidence
     file = {}

@@ -205,9 +205,11 @@ def draw_timeline(recording: Recording, scope: DiagramScope = WHOLE_RUN) -> Time
     return diagram
 
 
-def draw_rounds(recording: Recording, traces: Mapping[int, RoundTrace], origin: int, end: int) -> Timeline:
+def draw_rounds(
+    recording: Recording, traces: Mapping[int, RoundTrace], origin: int, end: int, *, has_bands: bool = True
+) -> Timeline:
     """Draw some rounds of a longer run, and all events between rounds from `origin` to `end`."""
-    return _DiagramBuilder(recording, WHOLE_RUN, origin, end).draw(traces)
+    return _DiagramBuilder(recording, WHOLE_RUN, origin, end).draw(traces, has_bands=has_bands)
 
 
 def draw_without_votes(recording: Recording, rounds: Collection[int], start: int, end: int) -> Timeline:
@@ -264,7 +266,7 @@ class _DiagramBuilder:
         self._diagram = Timeline(lane_names, len(nodes), start)
         self._point_indices: dict[int, int] = {}  # by the id() of an event
 
-    def draw(self, traces: Mapping[int, RoundTrace], rounds: Collection[int] = ()) -> Timeline:
+    def draw(self, traces: Mapping[int, RoundTrace], rounds: Collection[int] = (), *, has_bands: bool = True) -> Timeline:
         """Draw everything. `rounds` are further rounds that no vote log has, but whose messages are drawn."""
         diagram = self._diagram
         events = [event for event in self._recording.events if self._is_event_drawn(event, traces)]
@@ -275,7 +277,8 @@ class _DiagramBuilder:
         for trace in traces.values():
             self._add_round(trace)
         self._add_elections(events)
-        self._add_bands()
+        if has_bands:
+            self._add_bands()
         if len(self._lanes) > diagram.nodes:
             self._add_clients({*traces, *rounds})
         self._sort_points()

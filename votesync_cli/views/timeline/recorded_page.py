@@ -2,15 +2,16 @@
 
 from __future__ import annotations
 
-from collections import deque
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections import Counter, deque
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
-from votesync_cli.evidence.votelog.blocks import FileRound
+from votesync_cli.evidence.votelog.blocks import RoundText, parse_file_rounds, split_file_rounds
 from votesync_cli.evidence.votelog.events import Event, Leader, RoundEvent
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.evidence.votelog.rounds import MAX_LOST_ROUNDS
 from votesync_cli.evidence.votelog.text import one_two_five_series
+from votesync_cli.evidence.votelog.timing import find_round_span
 from votesync_cli.views.timeline import page
 from votesync_cli.views.timeline.builder import PageBuilder
 from votesync_cli.views.timeline.diagram import Timeline, draw_rounds
@@ -23,23 +24,25 @@ MAX_PAGE_ROUNDS = 20_000  # a longer run is sampled: its page has every second, 
 class RecordedPage:
     """The page of a diagram, whose `events` are those that it was drawn from. For a long run, both begin without rounds."""
 
-    def __init__(self, diagram: Timeline, events: Sequence[Event], rounds: range, file_rounds: Iterator[FileRound]) -> None:
+    def __init__(self, diagram: Timeline, events: Sequence[Event], rounds: range, file_lines: Iterable[bytes]) -> None:
         self.diagram = diagram
         self.rounds_by_offset: dict[int, int] = {}
         empty_rounds = sum(isinstance(event, Leader) and event.term > 1 for event in events)  # not logged
         step = next(step for step in one_two_five_series() if len(rounds) - empty_rounds <= step * MAX_PAGE_ROUNDS)
-        self._shown_rounds: Container[int] = rounds[::step]
-        self._file_rounds = file_rounds
+        self.shown_rounds: Container[int] = rounds[::step]
+        self._file_lines = file_lines
+        self._file_texts = split_file_rounds(file_lines)
         # A proposal that was replaced may lie further in the file than the next window's first rounds.
-        self._recent_messages: deque[tuple[int, list[page.ShownMessage]]] = deque(maxlen=MAX_LOST_ROUNDS)
-        self._builder = PageBuilder(StateHistory(diagram.origin, shown_rounds=self._shown_rounds, names=diagram.names))
+        self._recent_texts: deque[RoundText] = deque(maxlen=MAX_LOST_ROUNDS)
+        self._builder = PageBuilder(StateHistory(diagram.origin, shown_rounds=self.shown_rounds, names=diagram.names))
         self._builder.add([*events, *_find_process_changes(diagram)])
 
     def build_rows(self, drawn: Timeline, rounds_by_offset: Mapping[int, int]) -> list[list[Any]]:
         """Return the page's rows for the rounds of a diagram. Rounds have to come in their order."""
         self.rounds_by_offset |= rounds_by_offset
-        rows = page.build_round_rows(drawn, self._read_messages(rounds_by_offset))
-        return [row for row in rows if row[0] in self._shown_rounds]
+        offsets = {offset: number for offset, number in rounds_by_offset.items() if number in self.shown_rounds}
+        rows = page.build_round_rows(drawn, self._read_messages(offsets))
+        return [row for row in rows if row[0] in self.shown_rounds]
 
     def build_exchange_rows(self) -> list[list[Any]]:
         """Return the rows of custom nodes that log no votes."""
@@ -47,7 +50,7 @@ class RecordedPage:
         breaks = {point.t for point in diagram.points if point.event is not None}
         breaks.update(*((band.start, band.end) for band in diagram.bands if not band.is_open))
         breaks.update(band.start for band in diagram.bands)
-        exchanges = split_exchanges(list_steps(diagram, self._file_rounds), sorted(breaks))
+        exchanges = split_exchanges(list_steps(diagram, parse_file_rounds(self._file_lines)), sorted(breaks))
         return [build_exchange_row(number, steps) for number, steps in enumerate(exchanges, 1)]
 
     def add_window(self, window: Recording) -> list[list[Any]]:
@@ -55,8 +58,12 @@ class RecordedPage:
         if not window.traces:
             return []
         self._add_events(window)
-        drawn = draw_rounds(window, window.traces, self.diagram.origin, window.events[-1].t)
-        self.diagram.rounds += drawn.rounds
+        origin = self.diagram.origin
+        spans = filter(None, map(find_round_span, window.traces.values()))
+        self.diagram.rounds += [span._replace(start=span.start - origin, end=span.end - origin) for span in spans]
+        last = max(window.traces)  # it is drawn to find the end of the run
+        traces = {number: trace for number, trace in window.traces.items() if number in self.shown_rounds or number == last}
+        drawn = draw_rounds(window, traces, origin, window.events[-1].t, has_bands=False)
         if drawn.points and drawn.points[-1].t > self.diagram.end:
             self.diagram.points.append(drawn.points[-1])  # so that the diagram ends where the run does
         offsets = {offset: number for offset, number in window.rounds_by_offset.items() if number in window.traces}
@@ -87,17 +94,17 @@ class RecordedPage:
         """Read the file up to the last of these offsets, and return the first messages of the rounds that begin at them."""
         if not offsets:
             return {}
-        recent = self._recent_messages
-        messages = {offsets[start]: shown for start, shown in recent if start in offsets}
+        recent = self._recent_texts
+        texts = [text for text in recent if text.start in offsets]
         last_offset = max(offsets)
-        while not recent or recent[-1][0] < last_offset:
-            found = next(self._file_rounds, None)
+        while not recent or recent[-1].start < last_offset:
+            found = next(self._file_texts, None)
             if found is None:
                 break
-            recent.append((found.start, page.list_shown_messages(found)))
+            recent.append(found)
             if found.start in offsets:
-                messages[offsets[found.start]] = recent[-1][1]
-        return messages
+                texts.append(found)
+        return {offsets[text.start]: page.list_shown_messages(text.parse(Counter())) for text in texts}
 
 
 def _find_process_changes(diagram: Timeline) -> Iterator[ProcessChange]:

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from node_runtime.protocol import votelog
 from node_runtime.protocol.fault_tracker import list_faults
 from node_runtime.protocol.faults import FaultRule
 from votesync_cli.cluster.engines.base import NodeStatus, State, name_nodes
@@ -15,8 +16,10 @@ from votesync_cli.cluster.engines.node_report import CurrentTurn, NodeReport
 from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.evidence.cluster_advice import advise_on_cluster, lacks_majority
 from votesync_cli.evidence.lag import count_lag, find_leader
-from votesync_cli.evidence.votelog.events import ClusterEvent
-from votesync_cli.evidence.votelog.rounds import RoundView, StreamItem, VoteView
+from votesync_cli.evidence.votelog.events import Ballot, ClusterEvent, Decided
+from votesync_cli.evidence.votelog.rounds import MAX_LOST_ROUNDS, RoundView, StreamItem, VoteView
+from votesync_cli.evidence.votelog.sampling import Sampler, mentions_round
+from votesync_cli.evidence.votelog.stream import VoteStream
 from votesync_cli.evidence.votelog.voters import VoterHistory
 from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.majority import is_majority
@@ -64,6 +67,33 @@ class RoundMeter:
                     missing = [node for node, vote in item.votes.items() if vote.kind in ("no", "silent")]
                     voters = self._voters.voters_of(item.round)
                     self._missed.append([(item.leader, node) for node in missing if voters is None or node in voters])
+
+    def add_logs(self, lines: Iterable[str], nodes: Iterable[int], last_round: int) -> None:
+        """Add vote logs that have reached `last_round`. Only the rounds shortly before it are decoded whole."""
+        stream = VoteStream(nodes)
+        sampler = Sampler(skip_up_to=last_round - MISSED_VOTE_ROUNDS - MAX_LOST_ROUNDS)
+        for items in stream.read_old_lines(self._skip_old_rounds(lines, sampler, stream)):
+            self.add_items(items)
+        self.add_items(stream.close())
+
+    def _skip_old_rounds(self, lines: Iterable[str], sampler: Sampler, stream: VoteStream) -> Iterator[str]:
+        """Yield the lines for the stream. The skipped rounds show only in the rates and the latencies, so count them here."""
+        message_counts: dict[int, int] = {}
+        decisions: dict[int, tuple[float, int]] = {}
+        member_rounds: list[int] = []  # never skipped, since they show whether a change of the members was decided
+        for line in lines:
+            if sampler.wants_line(line) or (member_rounds and any(mentions_round(line, each) for each in member_rounds)):
+                yield line
+                if '"event":"members"' in line and (row := votelog.decode(line)):
+                    member_rounds.append(row.get("round", 0))
+            elif '"event":"ballot"' in line or '"event":"decided"' in line:
+                event = stream.reader.read(line)
+                if isinstance(event, Ballot):
+                    message_counts[event.round] = event.count
+                elif isinstance(event, Decided):
+                    decisions[event.round] = (event.ts, event.quorum_us)
+        for number, (ts, quorum_us) in decisions.items():
+            self._finished.append(_FinishedRound(ts, 1, message_counts.get(number, 0), quorum_us))
 
     def recent_rounds(self, now: float) -> list[_FinishedRound]:
         """Return the rounds of the last `RATE_WINDOW` seconds. `now` is in Unix seconds."""

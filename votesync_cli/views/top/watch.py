@@ -43,14 +43,12 @@ LOG_LINES = 500  # how much of a node's log is shown
 def take_cluster_snapshot(engine: Engine, project: ComposeProject, history_seconds: float, timeout: float) -> ClusterSnapshot:
     """Return a snapshot of the cluster, using the last `history_seconds` of its vote logs, or more to find some rounds."""
     nodes = query_node_statuses(engine, project, timeout)
-    stream = VoteStream(node.id for node in project.nodes)
     meter = RoundMeter()
+    last_round = max((node.report.decided or 0 for node in nodes if node.kind.is_built_in), default=0)
     since = _start_of_history(engine, project, history_seconds)
     try:
         lines = engine.logs(project, project.vote_loggers, follow=False, since=since or None)
-        for items in stream.read_old_lines(line.line for line in lines):
-            meter.add_items(items)
-        meter.add_items(stream.close())
+        meter.add_logs((line.line for line in lines), (node.id for node in project.nodes), last_round)
     except VotesyncError:  # the nodes' status is still useful without logs
         log_suppressed_error()
         meter = RoundMeter()

@@ -14,7 +14,7 @@ from votesync_cli.views.explain.explanation import build_explanation
 from votesync_cli.views.explain.lookup import explain_place
 from votesync_cli.views.report.scan import scan_rounds
 from votesync_cli.views.timeline.diagram import DiagramScope, draw_timeline
-from votesync_cli.views.timeline.recorded_page import RecordedPage
+from votesync_cli.views.timeline.recorded_page import MAX_PAGE_ROUNDS, RecordedPage
 
 
 @pytest.fixture(scope="module")
@@ -115,6 +115,21 @@ def test_the_page_of_a_long_run_is_the_same_window_by_window(maker, whole):
     index = maker.index_votes()
     outline = index.read_outline()
     events = [event for event in outline.events if not isinstance(event, RoundEvent)]
-    long_page = RecordedPage(draw_timeline(outline), events, index.rounds, parse_file_rounds(maker.file_lines()))
+    long_page = RecordedPage(draw_timeline(outline), events, index.rounds, maker.file_lines())
     rows = [row for window in windows_of(index, 92) for row in long_page.add_window(window)]
     assert {"rounds": rows, **long_page.finish("title", ())} == page_data(maker, whole)
+
+
+def test_a_sampled_page_needs_the_grants_and_turns_of_its_own_rounds_only(maker, whole):
+    index = maker.index_votes()
+    rounds = range(3 * MAX_PAGE_ROUNDS)  # so that the page has every fifth round
+    at_once = RecordedPage(draw_timeline(whole), whole.events, rounds, maker.file_lines())
+    expected = at_once.build_rows(at_once.diagram, whole.rounds_by_offset)
+    outline = index.read_outline()
+    events = [event for event in outline.events if not isinstance(event, RoundEvent)]
+    long_page = RecordedPage(draw_timeline(outline), events, rounds, maker.file_lines())
+    windows = [index.read_rounds(range(first, first + 92), long_page.shown_rounds) for first in range(0, index.rounds.stop, 92)]
+    assert {number % 5 for window in windows for number, trace in window.traces.items() if trace.grants} == {0}
+    assert [row for window in windows for row in long_page.add_window(window)] == expected
+    assert long_page.diagram.rounds == at_once.diagram.rounds
+    assert long_page.diagram.end == at_once.diagram.end

@@ -1,6 +1,7 @@
 """`top` and `who`: statistics, merged status of the nodes, and output."""
 
 import io
+import json
 from dataclasses import replace
 from datetime import UTC
 from typing import Any
@@ -257,3 +258,32 @@ def test_a_link_that_is_cut_in_one_direction_is_missing_only_in_that_one():
     nodes = tuple(status(node, faults=rules) for node in range(3))
     snapshot = build_snapshot("demo", nodes, RoundMeter(), EPOCH)
     assert [node_cells(snapshot, node)["no link"] for node in snapshot.nodes] == ["to 1, from 2", "from 0", "to 0"]
+
+
+@pytest.mark.parametrize("order", ["by time", "by node", "by node, backwards"])
+def test_old_rounds_count_as_if_they_were_decoded_whole(order):
+    maker = FakeCluster(4)
+    for _ in range(20):
+        maker.round(0, 1)
+    maker.log_event(0, "members", round=maker.index + 1, voters=[0, 1, 2], learners=[])
+    maker.round(0)
+    maker.kill(3)
+    maker.kill_leader_mid_round(decided=True)
+    maker.elect(1)
+    maker.start(0)
+    for _ in range(500):
+        last_round = maker.round(1, silent={2})
+    events = maker.merged_events()
+    if order != "by time":
+        events.sort(key=lambda event: event["node"], reverse=order != "by node")
+    log = [json.dumps(event, separators=(",", ":")) for event in events]
+
+    def measure(last_round):
+        meter = RoundMeter()
+        meter.add_logs(log, range(4), last_round)
+        return build_snapshot("p", (leads(),), meter, maker.ts)
+
+    snapshot = measure(last_round)
+    assert list(snapshot.to_json()) == list(measure(0).to_json())
+    assert snapshot.missed_votes == {(1, 2): MISSED_VOTE_ROUNDS}
+    assert snapshot.rounds_per_second == 522 / RATE_WINDOW
