@@ -24,6 +24,7 @@ from votesync_cli.evidence.reading.own_lines import read_own_lines
 from votesync_cli.evidence.reading.stall import describe_stall
 from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.votelog.custom_run import CustomRun
 from votesync_cli.evidence.votelog.recording import Recording, list_commanded_downtimes
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.next_steps import Request
@@ -42,6 +43,7 @@ from votesync_cli.views.report.plots import draw_report_plots
 from votesync_cli.views.report.scan import scan_rounds
 from votesync_cli.views.report.tables import build_headline, list_answer_tables, list_last_steps
 from votesync_cli.views.timeline.building import read_windows, save_page
+from votesync_cli.views.timeline.page import list_last_lines_by_node
 from votesync_cli.views.timeline.verdict import locate_violations
 
 HtmlOption = Annotated[
@@ -128,8 +130,15 @@ def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False, run
     model = build_report(run_evidence.title, material, tuple(_report_notes(reader, recording, client_stats)))
     stall = verdict.stall if verdict else describe_stall(run_evidence, find_unanswered(histories, run_evidence.observed_at))
     caveat = [verdict.caveat] if verdict and verdict.caveat and not verdict.may_be_custom else []  # else the result has it
-    own_lines = [] if has_votes else read_own_lines(run_evidence.file, run_evidence.size)
-    return replace(model, story=(*other_parts, *model.story, *stall, *caveat), own_lines=own_lines)
+    model = replace(model, story=(*other_parts, *model.story, *stall, *caveat))
+    return _add_custom_nodes(model, run_evidence, printed.custom) if printed and printed.custom else model
+
+
+def _add_custom_nodes(model: RunReport, run_evidence: RunEvidence, run: CustomRun) -> RunReport:
+    """Return the report with what only nodes without vote logs have."""
+    containers = sum(len(each.replica_states) or 1 for each in run_evidence.services if each.role == "node")
+    own_lines = read_own_lines(run_evidence.file, run_evidence.size)
+    return replace(model, own_lines=own_lines, last_lines=list_last_lines_by_node(run), containers=containers)
 
 
 def _check_for_report(

@@ -230,7 +230,7 @@ export const player = {
   /** Handle a change of the scenes: find the current one among them, and jump to what the viewer is waiting for. */
   refresh() {
     if (run.end > this.lastUpdate.end) this.lastUpdate = { end: run.end, at: performance.now() };
-    if (!this.scene) this.start();
+    if (!this.scene || this.scene.kind === "quiet") this.start();
     else if (!run.scenes.includes(this.scene)) this.replaceScene(this.scene, run.findScene(this.scene));
     this.jumpToEffect();
     this.jumpToWantedRound();

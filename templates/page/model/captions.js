@@ -59,6 +59,7 @@ function describeRound(round, snapshot) {
  */
 export function describeScene(scene, snapshot) {
   if (scene.kind === "round") return describeRound(scene, snapshot);
+  if (scene.kind === "quiet") return QUIET_CAPTION;
   if (scene.kind === "violation") return `A promise is broken: ${scene.text}.`;
   const hasSeveralLeaders = snapshot.leaders.length > 1;
   const standsAlone = ["stuck", "log", "tie"].includes(scene.kind) || (scene.kind === "election" && !hasSeveralLeaders);
@@ -84,6 +85,7 @@ export function describePresent(scene, snapshot, invitation) {
     const { lastLine, outlook } = snapshot;
     return outlook || (lastLine ? `${nameWriter(lastLine)} wrote last, in round ${lastLine.fileRound}.` : QUIET_CAPTION);
   }
+  if (scene.kind === "quiet") return QUIET_CAPTION;
   if (scene.kind === "violation" || (!snapshot.canDecide && !snapshot.outlook)) return describeScene(scene, snapshot);
   if (!snapshot.canDecide || snapshot.leaders.length > 1) return describeWithOutlook(snapshot);
   const asking = snapshot.members.find((id) => labelNode(id, snapshot) === "pre-candidate");

@@ -143,7 +143,9 @@
  * @property {string} nextStep a sentence, followed by commands on indented lines
  * @property {string} before the last verdict, if it is out of date
  * @property {{ status: string, rule: string, text: string }[]} rules
- * @property {{ source: string, text: string }[]} quotes
+ * @property {string} checkedAt the time of a stored verdict, in ISO 8601
+ * @property {{ detail: string, lines: { label: string, text: string }[] }[]} quotes the lines that show each finding
+ * @property {string[]} notes
  * @property {{ question: string, answer: string, evidence: string }[]} answers only for the user's nodes
  */
 
@@ -311,7 +313,9 @@ export class Moment {
     this.start = start;
     /** @type {number} */
     this.end = end;
-    /** @type {"election" | "tie" | "down" | "paused" | "fault" | "up" | "heal" | "log" | "stuck" | "note" | "violation"} */
+    /**
+     * @type {"election" | "tie" | "down" | "paused" | "fault" | "up" | "heal" | "log" | "stuck" | "note" | "violation" | "quiet"}
+     */
     this.kind = kind;
     /** @type {number[]} */
     this.nodes = nodes;
@@ -439,19 +443,22 @@ export function decodeUpdate(content) {
 
 /**
  * @param {{
- *   verdict: string, text: string, nextStep?: string, before?: string,
- *   rules: string[][], quotes?: string[][], answers?: string[][],
+ *   verdict: string, text: string, nextStep?: string, before?: string, checkedAt?: string,
+ *   rules: string[][], quotes?: [string, string[][]][], notes?: string[], answers?: string[][],
  * }} content
  * @returns {Verdict}
  */
-export function decodeVerdict({ verdict, text, nextStep = "", before = "", rules, quotes = [], answers = [] }) {
+export function decodeVerdict(content) {
+  const { verdict, text, nextStep = "", before = "", checkedAt = "", rules, quotes = [], notes = [], answers = [] } = content;
   return {
     verdict,
     text,
     nextStep,
     before,
     rules: rules.map(([status, rule, detail]) => ({ status, rule, text: detail })),
-    quotes: quotes.map(([source, quote]) => ({ source, text: quote })),
+    checkedAt,
+    notes,
+    quotes: quotes.map(([detail, lines]) => ({ detail, lines: lines.map(([label, line]) => ({ label, text: line })) })),
     answers: answers.map(([question, answer, evidence]) => ({ question, answer, evidence })),
   };
 }

@@ -1,12 +1,14 @@
 // The run: its rounds, and what happened between them. A scene is anything that the player can show: a round or a moment.
 
-import { data } from "./data.js";
+import { data, Moment } from "./data.js";
 import { indexAfter } from "./numbers.js";
 import { states } from "./states.js";
 
-/** @import { Band, FaultPeriod, LoggedEvent, Moment, Repair, Round, Scene, StateUpdate, Update } from "./data.js" */
+/** @import { Band, FaultPeriod, LoggedEvent, Repair, Round, Scene, StateUpdate, Update } from "./data.js" */
 
 const MAX_ROUNDS = 20000; // a page that stays open for days drops every second round of the older half
+// The only scene of running custom nodes that have done nothing lately, as in a deadlock.
+const QUIET = new Moment([0, 0, "quiet", [], 0, "", []]);
 
 export const run = {
   /** @type {number[]} */
@@ -51,6 +53,7 @@ export const run = {
     }
     this.violations = update.violations ?? this.violations;
     this.scenes = [...this.rounds, ...this.moments, ...this.violations].sort((a, b) => a.start - b.start);
+    if (data.live && data.isCustom && !this.scenes.length && states.at(0).members.length) this.scenes = [QUIET];
     this.end = Math.max(this.end, update.end);
   },
 

@@ -15,6 +15,8 @@ const VERDICT_SYMBOLS = { PASS: "✓", FAIL: "✗" };
  * @type {Record<string, string>}
  */
 const VERDICT_CLASSES = { PASS: "", FAIL: "broken" };
+/** @type {Intl.DateTimeFormatOptions} */
+const TIME_FORMAT = { dateStyle: "medium", timeStyle: "medium" };
 const FAILED_ANSWERS = ["no", "probably not"];
 
 /**
@@ -27,6 +29,7 @@ export function showVerdict(result) {
   button.hidden = false;
   button.className = VERDICT_CLASSES[result.verdict] ?? "open";
   button.textContent = `${VERDICT_SYMBOLS[result.verdict] ?? "…"} ${result.text}`;
+  if (result.checkedAt) button.append(createElement("small", describeTime(result)));
   button.title = result.text; // a small page shortens it
   button.onclick = () => openVerdictDetail(result);
   if (showsDetailOf("verdict")) drawVerdictDetail(result);
@@ -36,17 +39,42 @@ export function showVerdict(result) {
 /** @param {Verdict} result */
 function openVerdictDetail(result) {
   drawVerdictDetail(result);
+  // A traceback ends with the error, and the steps of two writers with their conflict.
+  $("detail").querySelector("samp:last-child")?.scrollIntoView({ block: "nearest" });
   $("proof").scrollIntoView({ block: "nearest" }); // a phone has it below the ring
   player.nextViolation(); // does nothing if there is none
+}
+
+/** @param {Verdict} result */
+function describeTime({ checkedAt }) {
+  return checkedAt && `The last check was on ${new Date(checkedAt).toLocaleString("en-GB", TIME_FORMAT)}.`;
+}
+
+/** @param {string[]} texts */
+function createParagraphs(...texts) {
+  return texts.filter(Boolean).map((text) => createElement("p", text));
+}
+
+/**
+ * Return quoted lines. Those that follow each other under the same label, as in a traceback, have it only once.
+ * @param {Verdict["quotes"][number]["lines"]} lines
+ */
+function createQuote(lines) {
+  const cells = lines.flatMap(({ label, text }, index) => [
+    createElement("b", label === lines[index - 1]?.label ? "" : label),
+    createElement("samp", text),
+  ]);
+  return createElement("blockquote", cells);
 }
 
 /** @param {Verdict} result */
 function drawVerdictDetail(result) {
   const [advice, ...commands] = result.nextStep.split("\n").map((line) => line.trim());
   const paragraphs = [
-    ...[result.before, advice].filter(Boolean).map((text) => createElement("p", text)),
+    ...createParagraphs(result.before, ...result.notes),
+    ...result.quotes.flatMap(({ detail, lines }) => [...createParagraphs(detail), createQuote(lines)]),
+    ...createParagraphs(advice),
     ...commands.map((command) => createElement("pre", command)),
-    ...result.quotes.map(({ source, text }) => createElement("pre", `${source}\n${text}`)),
   ];
   const answers = result.answers.map(({ question, answer, evidence }) => ({
     label: answer,

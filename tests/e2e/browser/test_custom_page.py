@@ -116,6 +116,21 @@ def test_a_students_page_shows_the_rounds_and_the_last_writer_and_nothing_that_n
         expect(page.locator(selector)).to_be_hidden()
 
 
+def test_nodes_that_have_long_been_silent_are_drawn_all_the_same(open_page, tmp_path):
+    node = {"image": "student", "volumes": ["./shared_data:/shared"]}
+    (tmp_path / "compose.yml").write_text(json.dumps({"services": {"sync1": node, "sync2": node}}))
+    options = GlobalOptions(file=tmp_path / "compose.yml")
+    watcher = ClusterWatcher(options, MemoryEngine(), read_project(options), EventHub(), LogFacts())
+    watcher.feed.record_processes({0: "running", 1: "running"}, now_mono(), time.time(), 0.0)
+    watcher.feed.take_update(5.0)
+    (tmp_path / "live.html").write_text(render_live_page(MemoryEngine(), watcher, EventHub()), "utf-8")
+    page = open_page("about:blank")
+    page.add_init_script(NO_SERVER)
+    page.goto((tmp_path / "live.html").as_uri())
+    expect(page.locator("#ring .id")).to_have_text(["sync1", "sync2"])
+    expect(page.locator("#say")).to_have_text("The nodes are quiet.")
+
+
 def test_a_file_in_another_format_is_shown_as_text(open_page, recorded, tmp_path):
     (tmp_path / "output.txt").write_bytes(b"visit\n" * 200 + MARKUP.encode())
     votesync(tmp_path, "timeline", "--run", ".", "--html", "run.html")

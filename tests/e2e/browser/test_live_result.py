@@ -79,6 +79,7 @@ def test_the_tick_goes_when_the_nodes_crash_although_the_file_stays_the_same(pag
     totals = expect_result_of_verify(page, cluster, "✗", code=1)
     assert totals["reason"] == "crash"
     expect(page.locator("#detail li").first).to_contain_text(totals["answers"][0]["evidence"])
+    expect(page.locator("#detail blockquote")).to_contain_text("told to crash")
 
 
 def test_a_new_run_drops_the_failure_and_the_lines_of_the_old_one(page, cluster):

@@ -104,18 +104,19 @@ def test_a_broken_rule_is_red_and_leads_to_its_round(open_page, made):
     expect(page.locator("#proof")).to_have_class("broken")
     expect(page.locator("#proof")).to_contain_text("✗ FAIL: the file violates order")
     expect(page.locator("#detail .broken")).to_contain_text("order")
-    expect(page.locator("#detail pre")).to_contain_text("line 13\nContainer 3")
+    expect(page.locator("#detail blockquote")).to_contain_text("line 13Container 3")
     assert shown(page).startswith("A promise is broken: its time is less")
     assert page.evaluate("votesync.player.scene.round") == 4
 
 
 def test_the_open_panel_of_a_verdict_follows_the_next_verdict(open_page, made):
     page = open_page(made.as_uri())
-    expect(page.locator("#detail pre")).to_have_count(1)
-    verdict = {"verdict": "PASS", "text": "PASS: it ran.", "nextStep": "Go on.", "rules": [], "quotes": [], "answers": []}
+    expect(page.locator("#detail blockquote")).to_have_count(1)
+    verdict = {"verdict": "PASS", "text": "PASS: it ran.", "nextStep": "Go on."}
+    verdict |= {"rules": [], "quotes": [], "notes": [], "answers": []}
     page.evaluate("(verdict) => votesync.showVerdict(verdict)", verdict)
     expect(page.locator("#detail p")).to_have_text("Go on.")
-    expect(page.locator("#detail pre")).to_have_count(0)
+    expect(page.locator("#detail blockquote")).to_have_count(0)
 
 
 def test_a_run_whose_nodes_start_slowly_and_whose_rounds_are_adjacent(open_page, tmp_path):

@@ -65,6 +65,7 @@ SERVICE_FIELDS: dict[str, Callable[[Any], object]] = {
     "started_at": float,
     "ended_at": float,
     "restarts": lambda count: int(count or 0),
+    "replica_states": lambda states: tuple(map(str, states or ())),
     "log_offset": lambda size: int(size or 0),
 }
 _PARSERS: dict[str, Callable[[Any], Any]] = {  # for `run.json`; importing msgspec would slow down `up` and `kill`

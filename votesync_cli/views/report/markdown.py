@@ -57,9 +57,7 @@ def _blocks(model: RunReport) -> Iterator[str]:
         yield "## Delays" if model.has_only_delays and not model.outages else "## Outages and faults"
     yield from _shortened_table(tables.outages_table(model))
     yield from _shortened_table(tables.faults_table(model))
-    if model.own_lines:
-        yield "## The file"
-        yield code_block("\n".join(f"{number:4}  {text}" if number else text for number, text in model.own_lines))
+    yield from _output_blocks(model)
     yield "## Verdict"
     yield markdown_table(tables.rules_table(model))
     failed = model.verdict.failed if model.verdict is not None else ()
@@ -86,6 +84,15 @@ def _blocks(model: RunReport) -> Iterator[str]:
         yield from _fairness_blocks(model)
     if model.has_votes:
         yield from _highlight_blocks(model)
+
+
+def _output_blocks(model: RunReport) -> Iterator[str]:
+    if printed := [f"{name} | {line}" for name, lines in model.last_lines.items() for line in lines]:
+        yield "## The last lines of each node"
+        yield code_block("\n".join(printed))
+    if model.own_lines:
+        yield "## The file"
+        yield code_block("\n".join(f"{number:4}  {text}" if number else text for number, text in model.own_lines))
 
 
 def _speed_blocks(model: RunReport) -> Iterator[str]:

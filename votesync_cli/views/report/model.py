@@ -117,6 +117,8 @@ class RunReport:
     has_votes: bool = True  # False for custom nodes that log none; whatever is about votes does not apply to them
     names: NodeNames = NUMBERED
     own_lines: Sequence[OwnLine] = ()  # the end of a file in the user's own format
+    last_lines: Mapping[str, Sequence[str]] = field(default_factory=dict)  # of each node that logs no votes
+    containers: int = 0  # of those nodes, some of which may have replicas
 
     @property
     def has_only_delays(self) -> bool:
@@ -156,7 +158,7 @@ class RunReport:
     def to_json(self) -> Iterator[dict[str, Any]]:
         """Yield the report as one JSON object, without the diagrams."""
         values = _to_json_value(replace(self, verdict=None))
-        del values["verdict"], values["names"], values["plotted"], values["own_lines"]
+        del values["verdict"], values["names"], values["plotted"], values["own_lines"], values["last_lines"]
         values["highlights"] = [
             _to_json_value(highlight) | {"svg": "", "drawn": bool(highlight.svg)} for highlight in self.highlights
         ]

@@ -71,7 +71,7 @@ def get_next_step(model: RunReport) -> str:
 
 
 def list_last_steps(model: RunReport) -> list[PagePart]:
-    """Return a sentence and the quoted steps for each finding of the slow test."""
+    """Return the sentences and the quoted lines for each finding that has them, such as a traceback."""
     return list(show_finding_lines(model.verdict.conclusion.findings)) if model.verdict else []
 
 
@@ -123,7 +123,7 @@ def _size_facts(model: RunReport) -> Iterator[Fact]:
     busy = model.busy[1] - model.busy[0]
     yield Fact("time with messages", format_duration(busy) if busy else "", "from the first message to the last answer")
     policy = {"turns": "each writes its own messages", "winner": "one node writes the whole round"}.get(model.policy, "")
-    yield Fact("nodes", str(len(votes.nodes) or ""), policy)
+    yield Fact("nodes", str(max(len(votes.nodes), model.containers) or ""), policy)
     yield Fact("clients", str(len(model.clients)) if model.clients is not None else "", "sessions with a history")
     if not model.own_lines:
         yield Fact("messages", f"{model.messages:,}", "in the file" if verdict is not None else "written")
@@ -185,7 +185,8 @@ def _fault_facts(model: RunReport) -> Iterator[Fact]:
     times = Counter(span.kind for span in model.fault_spans for _ in span.nodes)  # one fault may stop several nodes
     down, paused, removed = times["down"], times["paused"], times["removed"]
     yield Fact("faults", f"{faults.total():,}", ", ".join(f"{count} {kind}" for kind, count in faults.items()))
-    yield Fact("times down", f"{down:,}", "a node was killed or stopped, or crashed")
+    causes = "killed or stopped, or crashed" if model.has_votes else "killed or stopped by a command"
+    yield Fact("times down", f"{down:,}" if down else "", f"a node was {causes}")
     yield Fact("times paused", f"{paused:,}" if paused else "", "a node was frozen")
     yield Fact("times removed", f"{removed:,}" if removed else "", "a node left the cluster")
     without_progress = sum(outage.end - outage.start for outage in model.outages)

@@ -20,7 +20,7 @@ from votesync_cli.evidence.votelog.recording import Recording, add_histories
 from votesync_cli.progress import print_progress, track_progress
 from votesync_cli.views.timeline.custom import OVERLAP_RULE, align_with_verdict, draw_custom_run
 from votesync_cli.views.timeline.diagram import WHOLE_RUN, DiagramScope, Timeline, draw_timeline
-from votesync_cli.views.timeline.page import assemble_page, encode_data
+from votesync_cli.views.timeline.page import assemble_page, encode_data, list_last_lines_by_node
 from votesync_cli.views.timeline.recorded_page import RecordedPage
 from votesync_cli.views.timeline.verdict import add_violations
 
@@ -103,10 +103,11 @@ def render_run_page(reader: RunReader, recording: Recording, verdict: VerdictRow
     page = RecordedPage(timeline, recording.events, rounds, reader.evidence.file_lines())
     rows = page.build_rows(timeline, recording.rounds_by_offset) if timeline.has_votes else page.build_exchange_rows()
     evidence = reader.evidence
-    file = {}
-    if not timeline.has_votes:
-        file = {"path": evidence.declared_name, "ownLines": read_own_lines(evidence.file, evidence.size)}
-    return render_page_data({"rounds": rows, **file, **page.finish(reader.evidence.title, verdict)})
+    own: dict[str, Any] = {}
+    if recording.custom is not None:
+        own = {"path": evidence.declared_name, "ownLines": read_own_lines(evidence.file, evidence.size)}
+        own["lastLines"] = list_last_lines_by_node(recording.custom)
+    return render_page_data({"rounds": rows, **own, **page.finish(reader.evidence.title, verdict)})
 
 
 def render_page_data(data: Mapping[str, Any]) -> str:

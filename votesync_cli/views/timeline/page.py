@@ -15,12 +15,13 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from votesync_cli.evidence.votelog.blocks import FileRound
+from votesync_cli.evidence.votelog.custom_run import CustomRun
 from votesync_cli.evidence.votelog.events import Ballot, Decided, Kept, Repaired
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.text import shorten_text
 from votesync_cli.evidence.votelog.timing import RoundSpan
 from votesync_cli.jsonlines import parse_json_object
-from votesync_cli.verify.decision import build_answer_table, read_conclusion
+from votesync_cli.verify.decision import Result, build_answer_table, read_conclusion
 from votesync_cli.views.timeline.diagram import ARROW_KINDS, Arrow, Bar, DiagramPoint, Timeline
 from votesync_cli.views.timeline.modules import join_modules
 
@@ -30,7 +31,7 @@ MAX_LAST_LINES = 20  # of each node
 ROW_MESSAGES = 10  # the index of the messages in the row of a round
 SAME_REPAIR_US = 200_000  # events of one node that are closer than this belong to one repair
 NOT_CHECKED_VERDICT = {"verdict": "", "text": "Not checked yet: votesync verify", "rules": []}
-OUTDATED_VERDICT: dict[str, Any] = {"verdict": "", "text": "The run has changed since its last check: votesync verify"}
+OUTDATED_VERDICT = {"verdict": "", "text": "Not checked since the run has changed: votesync verify"}
 
 
 class ShownMessage(NamedTuple):
@@ -57,6 +58,11 @@ def list_last_lines(lines: Sequence[str]) -> list[str]:
     """Return the last lines of a node that are not blank, shortened and without control codes."""
     printed = [line for line in lines if line.strip()]
     return [escape_for_terminal(line) for line in printed[-MAX_LAST_LINES:]]
+
+
+def list_last_lines_by_node(run: CustomRun) -> dict[str, list[str]]:
+    """Return the same for each node of a run, by its name."""
+    return {run.names.name(node): list_last_lines(output.lines) for node, output in sorted(run.outputs.items())}
 
 
 def build_round_rows(diagram: Timeline, lines: Mapping[int, Sequence[ShownMessage]]) -> list[list[Any]]:
@@ -163,13 +169,16 @@ def describe_verdict(rows: Sequence[Mapping[str, Any]]) -> dict[str, Any] | None
     conclusion = read_conclusion(totals)
     if conclusion is None:
         return None
+    checked = {"rules": rules, "checkedAt": totals.get("at", "")}
     if totals.get("is_outdated"):
-        return OUTDATED_VERDICT | {"before": f"Earlier: {conclusion.sentence}", "rules": rules}
+        return checked | OUTDATED_VERDICT | {"before": f"Earlier: {conclusion.sentence}"}
     first_failed = next((row for row in rows if row.get("status") == "FAIL"), {})
     locations = (first_failed.get("counterexample") or {}).get("places", ())
-    quotes = [(f"{place.get('source', 'line')} {place.get('line') or ''}", _describe_quote(place)) for place in locations]
-    quotes += (line for finding in conclusion.findings for line in finding.lines)
-    verdict = {"verdict": conclusion.result.value, "text": conclusion.sentence, "rules": rules, "quotes": quotes}
+    lines = [(f"{place.get('source', 'line')} {place.get('line') or ''}", _describe_quote(place)) for place in locations]
+    quotes = [("", lines), *((finding.detail, finding.lines) for finding in conclusion.findings)]
+    verdict = checked | {"verdict": conclusion.result.value, "text": conclusion.sentence, "quotes": list(filter(any, quotes))}
+    if conclusion.result is not Result.PASS:
+        verdict["notes"] = [note for note in totals.get("notes", ()) if note not in dict(quotes)]
     if conclusion.next_step:
         verdict["nextStep"] = conclusion.next_step
     if "messages_by_client" in totals:  # for the user's nodes, the answers take the place of the rules

@@ -295,7 +295,7 @@ def test_the_report_shows_the_lines_as_text_and_counts_no_messages(lab):
     lab.run("report", "--html", "report.html", "--markdown", "report.md")
     page, markdown = ((lab.project.directory / name).read_text("utf-8") for name in ("report.html", "report.md"))
     assert r"   2</span>  &lt;b&gt;\x1b[2J```" in page
-    assert ">2 lines</p>" in page
+    assert " · 2 lines</p>" in page
     assert "````\n   1  one\n   2  <b>\\x1b[2J```\n````" in markdown
     assert "| messages |" not in markdown
 

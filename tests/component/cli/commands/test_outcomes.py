@@ -170,7 +170,8 @@ def test_verify_and_the_report_show_the_last_steps_of_two_writers(lab):
     observe_two_writers(lab)
     for display in map(simplify, (show(lab, code=1), *read_reports(lab))):
         assert "FAIL: node1 wrote while node0 was held." in display
-        assert "The last steps of the two nodes were: 0.10 s node0 | opened the file 0.25 s node1 | wrote <b>" in display
+        steps = "The last steps of the two nodes were: 0.10 s node0 opened the file 0.25 s node1 wrote <b>"
+        assert steps in display.replace(" | ", " ")
     assert "<b>`x`" not in (lab.project.directory / "run.html").read_text("utf-8")
 
 

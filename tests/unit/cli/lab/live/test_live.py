@@ -120,19 +120,15 @@ def conclude(reason):
 def test_a_verdict_is_quoted_as_verify_words_it():
     for reason, verdict in (Code.PASSED, "PASS"), (Code.CRASH, "FAIL"), (Code.STOPPED, "INCONCLUSIVE"):
         shown = describe_verdict([{"rule": "no-loss", "status": "PASS", "detail": "3"}, conclude(reason)])
-        assert shown == {
-            "verdict": verdict,
-            "text": f"{verdict}: the reason.",
-            "rules": [("PASS", "no-loss", "3")],
-            "quotes": [],
-        }
+        assert (shown["verdict"], shown["text"]) == (verdict, f"{verdict}: the reason.")
+        assert (shown["rules"], shown["quotes"]) == ([("PASS", "no-loss", "3")], [])
     assert describe_verdict([]) is None
 
 
 def test_a_quoted_event_is_not_shown_as_json():
     line = {"line": 7, "source": "2.jsonl", "text": '{"event":"ok","session":"2","seq":3,"mono":1}'}
     broken = {"rule": "no-loss", "status": "FAIL", "detail": "", "counterexample": {"what": "lost", "places": [line]}}
-    assert describe_verdict([broken, conclude(Code.BROKEN_RULE)])["quotes"] == [("2.jsonl 7", "ok: session 2, seq 3")]
+    assert describe_verdict([broken, conclude(Code.BROKEN_RULE)])["quotes"] == [("", [("2.jsonl 7", "ok: session 2, seq 3")])]
 
 
 # --- a running cluster ---
