@@ -334,7 +334,7 @@ def test_a_node_that_sets_the_file_up_and_waits_by_crashing_is_doubted_by_chaos_
     (directory / "compose.yml").write_text(json.dumps(compose), "utf-8")
     result = run_slow_test(directory, 3)
     assert result["reason"] == "restart"
-    assert "started again by the `restart` policy (KeyError: 'key')" in result["sentence"]
+    assert "(KeyError: 'key'), and were started again by the `restart` policy" in result["sentence"]
     assert "(KeyError: 'key')" in votesync(directory, "verify", code=3).stdout
 
 
@@ -443,6 +443,6 @@ def test_the_lines_from_before_the_test_do_not_count(make_project):
     )
     directory = make_project(program, STYLE="appends")
     (directory / "data/value").write_text("header\n", "utf-8")
-    done = votesync(directory, "chaos", "--kinds", "slow", "--for", "600s", "--messages", "5", code=3)
+    done = votesync(directory, "chaos", "--kinds", "slow", "--for", "600s", "--messages", "5", code=1)
     assert "the nodes wrote 4 new lines, and 5 were expected" in done.stdout
     votesync(directory, "verify", "--messages", "4")

@@ -145,7 +145,8 @@ def test_a_file_that_stays_open_gets_only_pauses(tmp_path):
     *delays, verdict = run_slow_test(tmp_path, "open file", code=3)
     assert {delay["fault"] for delay in delays} == {"pause one"}
     assert verdict["reason"] == "no-evidence"
-    assert "let them open it for each write, and close it afterwards. The test used a lease" in verdict["sentence"]
+    assert "let them open it for each write, and close it afterwards." in verdict["next_step"]
+    assert "The test used a lease" in verdict["sentence"]
 
 
 def test_a_project_that_is_down_is_tested_with_its_file_as_it_is_and_stopped_again(tmp_path):
