@@ -52,7 +52,7 @@ def list_attributes(owner):
     """The names of a class without an underscore: its own and inherited ones, fields, and what its `__init__` sets."""
     names = set()
     for base in (base for base in owner.__mro__ if base.__module__.startswith(OURS)):
-        names |= {*vars(base), *vars(base).get("__annotations__", ())}
+        names |= {*vars(base), *inspect.get_annotations(base)}
         names |= {*re.findall(r"self\.(\w+)(?::[^=\n]+)? = ", inspect.getsource(base))}
     return sorted(name for name in names if not name.startswith("_") or re.fullmatch(r"__a?(enter|exit|iter)__", name))
 

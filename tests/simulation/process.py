@@ -128,6 +128,9 @@ class SimNode:
         """Start the process unless it is running. Retry later if it dies or its disk fails during startup."""
         if self.core is not None or self.is_dead:
             return
+        if self.id and self.world.plan.nodes == 1 and not hasattr(self.world.nodes[0], "executor"):
+            self._schedule_reboot()  # a cluster grows only once it has run; its only first member relies on that
+            return
         self.starts += 1
         self.rotted_state = False
         planned_death = self.planned_death

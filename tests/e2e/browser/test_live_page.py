@@ -99,11 +99,13 @@ def test_a_message_that_is_higher_than_the_list_can_be_scrolled(page):
     expect(page.locator("#entries .mine span")).to_have_text("W" * 200)
     expect(page.locator("#waiting li")).to_have_count(0)
     moved = page.locator("#entries").evaluate("""(list) => {
+      const findTop = () => [...list.querySelectorAll(".mine")].at(-1).getBoundingClientRect().top;
       votesync.player.draw();
+      const top = findTop();
       list.scrollTop -= 10;
       list.dispatchEvent(new Event("scroll"));
       votesync.player.draw();
-      return list.scrollHeight - list.clientHeight - list.scrollTop;
+      return findTop() - top;
     }""")
     assert moved == pytest.approx(10, abs=1)
 
