@@ -17,12 +17,12 @@ from pathlib import Path
 from threading import Event
 from typing import Any
 
-from votesync_cli.lab.classroom.folders import NotGraded
-from votesync_cli.lab.classroom.grading import NOT_GRADED, grade_class, print_line
-from votesync_cli.lab.classroom.program import run_program
-from votesync_cli.lab.grade.failure_report import omit_shown_faults
-from votesync_cli.lab.grade.promises import PROMISES, REPORT_ORDER
-from votesync_cli.lab.grade.scenarios import LEVELS, SCENARIOS, list_scenarios_testing, select_scenarios
+from votesync_cli.grading.classroom.folders import NotGraded
+from votesync_cli.grading.classroom.grading import NOT_GRADED, grade_class, print_line
+from votesync_cli.grading.classroom.program import run_program
+from votesync_cli.grading.grade.failure_report import omit_shown_faults
+from votesync_cli.grading.grade.promises import PROMISES, REPORT_ORDER
+from votesync_cli.grading.grade.scenarios import LEVELS, SCENARIOS, list_scenarios_testing, select_scenarios
 from votesync_cli.programs import end_process
 from votesync_cli.result import plural
 

@@ -177,17 +177,17 @@ def test_exceptions_to_lint_rules_have_reasons():
 IMPORTERS = {
     "cryptography": ("votesync_cli/cluster/project/certificates",),
     "docker": ("votesync_cli/cluster/engines/docker/", "votesync_cli/cluster/engines/swarm/"),
-    "psutil": ("votesync_cli/cluster/engines/local/", "votesync_cli/lab/capacity", "votesync_cli/lab/live/network"),
+    "psutil": ("votesync_cli/cluster/engines/local/", "votesync_cli/lab/capacity", "votesync_cli/live/network"),
     "rich": (
         "votesync_cli/views/",
         "votesync_cli/result",
         "votesync_cli/progress",
         "votesync_cli/evidence/reading/connections",
     ),
-    "segno": ("votesync_cli/lab/live/",),
-    "starlette": ("votesync_cli/lab/live/",),
+    "segno": ("votesync_cli/live/",),
+    "starlette": ("votesync_cli/live/",),
     "textual": ("votesync_cli/views/tui/", "votesync_cli/views/top/screen", "votesync_cli/views/top/listing"),
-    "uvicorn": ("votesync_cli/lab/live/",),
+    "uvicorn": ("votesync_cli/live/",),
     "uvloop": ("node_runtime/daemon",),
 }
 
@@ -206,7 +206,7 @@ MAY_SPELL_COMMANDS = (
     "votesync_cli/views/timeline/page",  # likewise
     "votesync_cli/cluster/project/compose/file",  # likewise
     "votesync_cli/cluster/project/spec",  # in the help of options
-    "votesync_cli/lab/demo/",  # as the script of a demo
+    "votesync_cli/demo/",  # as the script of a demo
     "votesync_cli/cluster/engines/docker/sdk_errors",  # in a table whose hints get the options when they are used
 )
 

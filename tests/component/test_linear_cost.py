@@ -23,7 +23,7 @@ from votesync_cli.evidence.votelog.activity import ActivityReader, label_message
 from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.evidence.votelog.events import LogReader
 from votesync_cli.evidence.votelog.node_output import list_own_lines
-from votesync_cli.lab.live.log_filter import read_state_lines
+from votesync_cli.live.log_filter import read_state_lines
 from votesync_cli.printed_errors import excerpt_output, find_error, find_main_error
 from votesync_cli.sections.reader import read_sections
 from votesync_cli.verify.history import read_histories

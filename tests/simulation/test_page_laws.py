@@ -9,7 +9,7 @@ from node_runtime.protocol.votelog import encode
 from tests.simulation.fault_schedules import END, NODES, SPARE, STEP_US, VERSIONS, Run
 from tests.support.pages import page_data
 from votesync_cli.evidence.votelog.events import LogReader
-from votesync_cli.lab.live.feed import MAX_WAIT, RoundFeed
+from votesync_cli.live.feed import MAX_WAIT, RoundFeed
 
 TITLE = re.compile(r"(?:partition|cut|delay|drop|skew) .*?(?= and (?:part|cut|delay|drop|skew)| replaces|;|\.(?: |$))")
 STILL_ACTIVE = re.compile(r"still ha(?:s|ve) a fault: [^;.]*")  # of a node that runs again

@@ -14,8 +14,8 @@ from tests.simulation.plan import MILLI, Plan
 from tests.simulation.runner import run_plan
 from tests.simulation.world import World
 from votesync_cli.evidence.votelog.events import LogReader
-from votesync_cli.lab.live.feed import MAX_WAIT, WRITE_TIMEOUT, RoundFeed
-from votesync_cli.lab.live.watch import UPDATE_INTERVAL
+from votesync_cli.live.feed import MAX_WAIT, WRITE_TIMEOUT, RoundFeed
+from votesync_cli.live.watch import UPDATE_INTERVAL
 from votesync_cli.views.timeline.history import StateRows
 
 SEEDS = [3, 10, *range(100, 130)]

@@ -17,11 +17,11 @@ from votesync_cli.commands.doctor import Check
 from votesync_cli.evidence.runs.results import RunSummary, run_details, run_listing
 from votesync_cli.evidence.runs.store import Run
 from votesync_cli.evidence.runs.verdicts import RunVerdict
-from votesync_cli.lab.compare.results import Comparison, Contender, ContenderResult, Cost
-from votesync_cli.lab.grade.card import ScenarioResult
-from votesync_cli.lab.grade.failure_report import FailureReport as Story
-from votesync_cli.lab.grade.judge import Grade, PromiseGrade
-from votesync_cli.lab.grade.promises import PROMISES
+from votesync_cli.grading.compare.results import Comparison, Contender, ContenderResult, Cost
+from votesync_cli.grading.grade.card import ScenarioResult
+from votesync_cli.grading.grade.failure_report import FailureReport as Story
+from votesync_cli.grading.grade.judge import Grade, PromiseGrade
+from votesync_cli.grading.grade.promises import PROMISES
 from votesync_cli.operations.sending.lines import describe_replies
 from votesync_cli.result import CommandResult, Result, Said
 from votesync_cli.verify.judge import judge_run

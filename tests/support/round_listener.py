@@ -3,7 +3,7 @@
 from node_runtime.protocol.votelog import encode
 from tests.support.run_builders import FakeCluster
 from votesync_cli.evidence.votelog.events import LogReader
-from votesync_cli.lab.live.feed import RoundFeed
+from votesync_cli.live.feed import RoundFeed
 
 
 class Listener(RoundFeed):

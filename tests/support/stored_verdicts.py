@@ -4,7 +4,7 @@ import time
 from dataclasses import replace
 
 from votesync_cli.evidence.runs.verdicts import update_verdict
-from votesync_cli.lab.grade.run_store import make_failure_row, save_failures
+from votesync_cli.grading.grade.run_store import make_failure_row, save_failures
 from votesync_cli.verify.stored_facts import ChaosFacts, StoredFacts, TurnCount
 
 

@@ -26,9 +26,9 @@ CORNERS = [
     "votesync_cli/cluster/engines/local/*",
     "votesync_cli/chaos/lease_holder.py",  # runs only on Linux, or in a container
     "votesync_cli/chaos/tracer_program.py",  # runs only in a container
-    "votesync_cli/lab/demo/process.py",
-    "votesync_cli/lab/demo/player.py",
-    "votesync_cli/lab/grade/trial_cluster.py",
+    "votesync_cli/demo/process.py",
+    "votesync_cli/demo/player.py",
+    "votesync_cli/grading/grade/trial_cluster.py",
 ]
 
 WITHOUT_POSIX = """

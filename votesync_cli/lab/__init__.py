@@ -1,1 +1,1 @@
-"""Experiments that run clusters of their own. They are built from the commands in `commands/`."""
+"""Clusters that a program starts for itself: `Cluster`, the pytest plugin, and what they share with `grading/`."""

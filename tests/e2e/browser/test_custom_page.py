@@ -21,9 +21,9 @@ from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.cluster.engines.context import read_project
 from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.lab.live.hub import EventHub
-from votesync_cli.lab.live.run_page import render_live_page
-from votesync_cli.lab.live.watch import ClusterWatcher, LogFacts
+from votesync_cli.live.hub import EventHub
+from votesync_cli.live.run_page import render_live_page
+from votesync_cli.live.watch import ClusterWatcher, LogFacts
 
 RAFT_WORDS = re.compile(r"\b(raft|term|leader|ballots?|votes?|elections?)\b", re.IGNORECASE)
 MARKUP = '{"type":"<b>ask","text":"</script><img src=x>"}'

@@ -9,7 +9,7 @@ from tests.support.lessons import NEXT_FRAMES, pass_pauses, play_lesson, start_l
 from tests.support.live_page import PATIENCE, expect_status, open_as_presenter, serve
 from tests.support.waiting import until
 from votesync_cli import Cluster
-from votesync_cli.lab.live.lesson import LESSONS
+from votesync_cli.live.lesson import LESSONS
 
 
 @pytest.fixture(scope="module")

@@ -6,8 +6,8 @@ import pytest
 
 from tests.support.cli import ROOT, votesync
 from tests.support.marks import build_close_calls
-from votesync_cli.lab.grade.absent_nodes import find_lone_writer
-from votesync_cli.lab.grade.setup import GradeSetup
+from votesync_cli.grading.grade.absent_nodes import find_lone_writer
+from votesync_cli.grading.grade.setup import GradeSetup
 
 pytestmark = pytest.mark.long
 

@@ -15,8 +15,8 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
-from votesync_cli.lab.grade.play import play_scenario
-from votesync_cli.lab.grade.setup import GradeSetup
+from votesync_cli.grading.grade.play import play_scenario
+from votesync_cli.grading.grade.setup import GradeSetup
 
 PROGRAM = Path(__file__).parent / "graded_nodes" / "buggy_raft.py"
 SCENARIOS = ("leader-changes", "old-entries", "election-restart")

@@ -5,8 +5,8 @@ import json
 import pytest
 
 from tests.support.cli import ROOT, votesync
-from votesync_cli.lab.compare.contenders import list_contenders
-from votesync_cli.lab.compare.measure import measure_cost
+from votesync_cli.grading.compare.contenders import list_contenders
+from votesync_cli.grading.compare.measure import measure_cost
 
 EXAMPLES = ROOT / "examples" / "nodes"
 

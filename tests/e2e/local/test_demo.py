@@ -14,8 +14,8 @@ import pytest
 from tests.e2e.local.cluster import Cluster, processes_of
 from tests.support.cli import ROOT, python
 from tests.support.waiting import LIMIT, until
-from votesync_cli.lab.demo.process import RunningCommand
-from votesync_cli.lab.demo.scenarios import SCENARIOS
+from votesync_cli.demo.process import RunningCommand
+from votesync_cli.demo.scenarios import SCENARIOS
 
 COMMAND = [sys.executable, "-m", "votesync_cli", "demo"]
 ENVIRONMENT = {**os.environ, "PYTHONPATH": str(ROOT)}

@@ -9,8 +9,8 @@ import pytest
 
 from tests.e2e.local.raft_bugs import PROGRAM
 from tests.support.cli import ROOT, votesync
-from votesync_cli.lab.grade.play import play_scenario
-from votesync_cli.lab.grade.setup import GradeSetup
+from votesync_cli.grading.grade.play import play_scenario
+from votesync_cli.grading.grade.setup import GradeSetup
 
 # Each style, and whether the links can repeat its messages in a way that counts.
 STYLES = {

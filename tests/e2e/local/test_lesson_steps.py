@@ -14,11 +14,11 @@ import pytest
 
 from tests.support.waiting import LIMIT, until
 from votesync_cli.cluster.engines.context import open_project
+from votesync_cli.demo.steps import is_healthy
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.lab.demo.steps import is_healthy
-from votesync_cli.lab.live.hub import EventHub
-from votesync_cli.lab.live.lesson import LessonRunner
-from votesync_cli.lab.live.watch import LOG_DELAY, UPDATE_INTERVAL, ClusterWatcher, LogFacts
+from votesync_cli.live.hub import EventHub
+from votesync_cli.live.lesson import LessonRunner
+from votesync_cli.live.watch import LOG_DELAY, UPDATE_INTERVAL, ClusterWatcher, LogFacts
 
 
 class LateWatcher(ClusterWatcher):

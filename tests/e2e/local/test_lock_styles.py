@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from votesync_cli.lab.grade.card import ScoreCard
-from votesync_cli.lab.grade.command import plan_runs, play_all
-from votesync_cli.lab.grade.judge import Grade
-from votesync_cli.lab.grade.play import play_scenario
-from votesync_cli.lab.grade.run_store import RunStore
-from votesync_cli.lab.grade.setup import GradeSetup
+from votesync_cli.grading.grade.card import ScoreCard
+from votesync_cli.grading.grade.command import plan_runs, play_all
+from votesync_cli.grading.grade.judge import Grade
+from votesync_cli.grading.grade.play import play_scenario
+from votesync_cli.grading.grade.run_store import RunStore
+from votesync_cli.grading.grade.setup import GradeSetup
 
 PROGRAM = Path(__file__).with_name("graded_nodes") / "styled_lock.py"
 STYLES = ("lines", "pickles", "length", "bytes")

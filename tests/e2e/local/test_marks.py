@@ -22,8 +22,8 @@ from tests.support.marks import (
     build_close_calls,
     build_source,
 )
-from votesync_cli.lab.grade.absent_nodes import do_nodes_write, find_lone_writer
-from votesync_cli.lab.grade.setup import GradeSetup
+from votesync_cli.grading.grade.absent_nodes import do_nodes_write, find_lone_writer
+from votesync_cli.grading.grade.setup import GradeSetup
 
 
 def submit_row(directory, name):

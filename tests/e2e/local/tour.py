@@ -23,8 +23,8 @@ import psutil
 from tests.support.cli import ROOT, install_script
 from tests.support.guides import is_shown
 from tests.support.waiting import LIMIT
-from votesync_cli.lab.demo.scenarios import SCENARIOS
-from votesync_cli.lab.demo.steps import Setup
+from votesync_cli.demo.scenarios import SCENARIOS
+from votesync_cli.demo.steps import Setup
 
 TOUR = ROOT / "docs/guides/tour.md"
 COLUMNS = 100

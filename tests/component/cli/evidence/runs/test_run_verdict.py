@@ -13,7 +13,7 @@ from tests.support.verify_builders import write_histories
 from votesync_cli.evidence.reading.finders import find_recorded_evidence
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.verdicts import read_verdict, update_verdict
-from votesync_cli.lab.grade.run_store import make_failure_row
+from votesync_cli.grading.grade.run_store import make_failure_row
 from votesync_cli.verify.decision import decide
 from votesync_cli.verify.finding import Code, Finding, Question
 from votesync_cli.views.timeline.page import describe_verdict

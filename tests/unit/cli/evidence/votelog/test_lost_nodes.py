@@ -8,7 +8,7 @@ from votesync_cli.evidence.votelog.downtimes import FOREVER
 from votesync_cli.evidence.votelog.events import LogReader
 from votesync_cli.evidence.votelog.fault_history import build_fault_history
 from votesync_cli.evidence.votelog.vote_stats import find_leadership_periods
-from votesync_cli.lab.live.feed import MAX_WAIT, RoundFeed
+from votesync_cli.live.feed import MAX_WAIT, RoundFeed
 from votesync_cli.views.report.event_rows import event_rows
 
 SECOND = 1_000_000

@@ -9,7 +9,7 @@ from tests.support.cli import votesync
 from tests.support.link_records import NOW, message_record, record
 from votesync_cli.evidence.votelog.activity import label_message
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.lab.live.command import render_recorded_page
+from votesync_cli.live.command import render_recorded_page
 
 
 @pytest.fixture

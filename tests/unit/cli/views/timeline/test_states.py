@@ -6,11 +6,11 @@ from node_runtime.protocol.sentences import VOTE_REFUSALS
 from node_runtime.protocol.votelog import encode
 from tests.support.pages import page_data
 from tests.support.run_builders import FakeCluster
+from votesync_cli.demo.scenarios import SCENARIOS
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.votelog.downtimes import FOREVER, Downtime
 from votesync_cli.evidence.votelog.events import LogReader
-from votesync_cli.lab.demo.scenarios import SCENARIOS
-from votesync_cli.lab.live.lesson import plan_lesson
+from votesync_cli.live.lesson import plan_lesson
 from votesync_cli.views.timeline.election_messages import REFUSAL_LABELS
 from votesync_cli.views.timeline.history import Frame, ProcessChange, Progress, StateHistory, StateRows, describe_frame
 
