@@ -14,8 +14,8 @@ import tempfile
 from datetime import datetime
 from pathlib import Path
 
-from votesync_cli.chaos.accesses import Arrived
-from votesync_cli.chaos.tracer import Tracer
+from votesync_cli.chaos.slow.accesses import Arrived
+from votesync_cli.chaos.slow.tracer import Tracer
 from votesync_cli.cluster.engines.context import open_project
 from votesync_cli.global_options import GlobalOptions
 

@@ -24,8 +24,8 @@ CORNERS = [
     "votesync/stop_signals.py",  # checks the platform itself
     "votesync_cli/operations/sending/stop_signals.py",  # checks the platform itself
     "votesync_cli/cluster/engines/local/*",
-    "votesync_cli/chaos/lease_holder.py",  # runs only on Linux, or in a container
-    "votesync_cli/chaos/tracer_program.py",  # runs only in a container
+    "votesync_cli/chaos/slow/lease_holder.py",  # runs only on Linux, or in a container
+    "votesync_cli/chaos/slow/tracer_program.py",  # runs only in a container
     "votesync_cli/demo/process.py",
     "votesync_cli/demo/player.py",
     "votesync_cli/grading/grade/trial_cluster.py",

@@ -14,7 +14,7 @@ from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli.advice import format_command_line
 from votesync_cli.chaos.plan import CHAOS_KINDS, DEFAULT_KINDS, draw_chaos_plan, schedule_table
 from votesync_cli.chaos.results import ChaosResult
-from votesync_cli.chaos.slow_plan import SLOW_KIND, draw_delays
+from votesync_cli.chaos.slow.plan import SLOW_KIND, draw_delays
 from votesync_cli.cluster.engines.context import compose_file_path, read_project
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import MessagesOption, parse_duration_option

@@ -18,7 +18,7 @@ from node_runtime.file_system import file_size
 from node_runtime.protocol.faults import FaultRule
 from votesync_cli import system
 from votesync_cli.chaos.inject import read_stored_faults
-from votesync_cli.chaos.slow_run import list_replicas
+from votesync_cli.chaos.slow.run import list_replicas
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import last_lines
 from votesync_cli.cluster.project.node_names import NodeNames

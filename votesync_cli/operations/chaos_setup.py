@@ -18,9 +18,9 @@ from votesync_cli.chaos.inject import RESPONSE_TIMEOUT_S, allows_faults
 from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import draw_chaos_plan, without_roles
 from votesync_cli.chaos.run import ChaosRun
-from votesync_cli.chaos.slow_plan import SLOW_KIND
-from votesync_cli.chaos.slow_run import SlowRun, list_signs
-from votesync_cli.chaos.slow_stop import TurnHolder
+from votesync_cli.chaos.slow.plan import SLOW_KIND
+from votesync_cli.chaos.slow.run import SlowRun, list_signs
+from votesync_cli.chaos.slow.stop import TurnHolder
 from votesync_cli.cluster.deploy.fault_hints import name_active_faults
 from votesync_cli.cluster.deploy.readiness import agreed_leader
 from votesync_cli.cluster.engines import context

@@ -15,9 +15,9 @@ import pytest
 from tests.e2e.docker.docker_cluster import docker, wipe
 from tests.support.cli import ROOT, votesync
 from tests.support.waiting import LIMIT, until
-from votesync_cli.chaos import slow_stop
-from votesync_cli.chaos.accesses import Arrived
-from votesync_cli.chaos.tracer import Tracer
+from votesync_cli.chaos.slow import stop as slow_stop
+from votesync_cli.chaos.slow.accesses import Arrived
+from votesync_cli.chaos.slow.tracer import Tracer
 from votesync_cli.cluster.engines.context import open_project
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.programs import find_compose

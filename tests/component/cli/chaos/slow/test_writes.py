@@ -13,8 +13,9 @@ import pytest
 
 from tests.support.cli import ROOT, votesync
 from tests.support.waiting import LIMIT, until
-from votesync_cli.chaos import slow_plan, turn_gate
-from votesync_cli.chaos.lease import Lease
+from votesync_cli.chaos.slow import plan as slow_plan
+from votesync_cli.chaos.slow import turn_gate
+from votesync_cli.chaos.slow.lease import Lease
 from votesync_cli.cluster.engines.local.engine import LocalEngine
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.operations.up import steps

@@ -5,13 +5,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from votesync_cli.chaos.accesses import Arrived, Done, Update
-from votesync_cli.chaos.lease import Lease
-from votesync_cli.chaos.lost_updates import Loss
 from votesync_cli.chaos.shortage import Gap
-from votesync_cli.chaos.slow_gaps import Coverage, excuse_crashes, find_missing_delays, judge_writers
-from votesync_cli.chaos.slow_machine import Progress, SlowTest, TwoWriters
-from votesync_cli.chaos.slow_plan import SlowPlan, draw_delays
+from votesync_cli.chaos.slow.accesses import Arrived, Done, Update
+from votesync_cli.chaos.slow.gaps import Coverage, excuse_crashes, find_missing_delays, judge_writers
+from votesync_cli.chaos.slow.lease import Lease
+from votesync_cli.chaos.slow.lost_updates import Loss
+from votesync_cli.chaos.slow.machine import Progress, SlowTest, TwoWriters
+from votesync_cli.chaos.slow.plan import SlowPlan, draw_delays
 from votesync_cli.cluster.project.dependencies import COMPLETED, DependencyGraph
 from votesync_cli.sections.reader import CriticalSection
 from votesync_cli.verify.stored_facts import ChaosFacts

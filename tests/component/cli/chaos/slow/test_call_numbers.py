@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from votesync_cli.chaos.tracer_program import ARCHITECTURES, CALL_NUMBERS
+from votesync_cli.chaos.slow.tracer_program import ARCHITECTURES, CALL_NUMBERS
 
 
 def expand_macros(triplet, names):

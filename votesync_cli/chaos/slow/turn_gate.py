@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from typing import NamedTuple
 
-from votesync_cli.chaos.accesses import TURN_GAP_S, Arrived, Done
+from votesync_cli.chaos.slow.accesses import TURN_GAP_S, Arrived, Done
 from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS
 
 LONGEST_HOLD_S = 25.0  # the tracer lets a call go on after 30 seconds, and Linux ends a lease after 45

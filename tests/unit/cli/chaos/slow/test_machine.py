@@ -6,12 +6,12 @@ from random import Random
 
 import pytest
 
-from votesync_cli.chaos.accesses import Arrived, Done, Update
-from votesync_cli.chaos.lost_updates import judge_updates
 from votesync_cli.chaos.results import FaultRecord
-from votesync_cli.chaos.slow_findings import describe_finding, list_last_steps
-from votesync_cli.chaos.slow_machine import BeginDelay, EndDelay, Progress, Release, SlowTest, TwoWriters
-from votesync_cli.chaos.slow_plan import SlowPlan, draw_delays
+from votesync_cli.chaos.slow.accesses import Arrived, Done, Update
+from votesync_cli.chaos.slow.findings import describe_finding, list_last_steps
+from votesync_cli.chaos.slow.lost_updates import judge_updates
+from votesync_cli.chaos.slow.machine import BeginDelay, EndDelay, Progress, Release, SlowTest, TwoWriters
+from votesync_cli.chaos.slow.plan import SlowPlan, draw_delays
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.sections.reader import CriticalSection
 

@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from votesync_cli.chaos.slow_plan import SlowPlan, Write, draw_delays
+from votesync_cli.chaos.slow.plan import SlowPlan, Write, draw_delays
 
 
 def play_rounds(seed, nodes, *, has_lease=True):

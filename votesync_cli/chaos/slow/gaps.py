@@ -8,13 +8,13 @@ from dataclasses import replace
 from itertools import permutations
 from typing import NamedTuple
 
-from votesync_cli.chaos.accesses import Update
-from votesync_cli.chaos.lease import Lease, shows_one_waiter
 from votesync_cli.chaos.results import FaultRecord
 from votesync_cli.chaos.shortage import Gap
-from votesync_cli.chaos.slow_findings import describe_doubt, describe_finding
-from votesync_cli.chaos.slow_machine import SlowTest
-from votesync_cli.chaos.tracer import Tracer
+from votesync_cli.chaos.slow.accesses import Update
+from votesync_cli.chaos.slow.findings import describe_doubt, describe_finding
+from votesync_cli.chaos.slow.lease import Lease, shows_one_waiter
+from votesync_cli.chaos.slow.machine import SlowTest
+from votesync_cli.chaos.slow.tracer import Tracer
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.result import plural
 from votesync_cli.sections.reader import CriticalSection

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from node_runtime.file_system import file_size
-from votesync_cli.chaos.accesses import Arrived, Done
-from votesync_cli.chaos.lease import Lease
+from votesync_cli.chaos.slow.accesses import Arrived, Done
+from votesync_cli.chaos.slow.lease import Lease
 from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.evidence.reading.stall import STALL_SECONDS

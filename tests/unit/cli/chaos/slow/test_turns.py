@@ -5,9 +5,9 @@ from typing import NamedTuple
 
 import pytest
 
-from votesync_cli.chaos.accesses import Arrived, Done
-from votesync_cli.chaos.slow_machine import BeginDelay, Progress, Release, SlowTest
-from votesync_cli.chaos.slow_plan import SlowPlan, draw_delays
+from votesync_cli.chaos.slow.accesses import Arrived, Done
+from votesync_cli.chaos.slow.machine import BeginDelay, Progress, Release, SlowTest
+from votesync_cli.chaos.slow.plan import SlowPlan, draw_delays
 from votesync_cli.verify.stored_facts import TurnCount
 
 REWRITE = "{0} read; {0} empty; {0} write"

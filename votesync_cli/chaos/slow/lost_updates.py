@@ -16,7 +16,7 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple
 
-from votesync_cli.chaos.accesses import Done, Program, Update
+from votesync_cli.chaos.slow.accesses import Done, Program, Update
 
 SQLITE_HEADER = b"SQLite format 3\0"
 _NUMBER = re.compile(rb"-?[0-9]+(?:\.[0-9]+)?")

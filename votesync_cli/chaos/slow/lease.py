@@ -45,7 +45,7 @@ class Lease:
         if processes is None:
             self.problem = f"The {self._engine.name} engine cannot delay a write."
             return
-        program = files("votesync_cli.chaos").joinpath("lease_holder.py").read_text("utf-8")
+        program = files("votesync_cli.chaos.slow").joinpath("lease_holder.py").read_text("utf-8")
         try:
             self._connection = self._cleanup.enter_context(processes.run_lease_holder(self._project, program))
         except VotesyncError as error:

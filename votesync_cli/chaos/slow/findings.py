@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from votesync_cli.chaos.accesses import AccessHistory, Done, Update
-from votesync_cli.chaos.lost_updates import Loss
 from votesync_cli.chaos.results import FaultRecord
-from votesync_cli.chaos.slow_machine import TwoWriters
+from votesync_cli.chaos.slow.accesses import AccessHistory, Done, Update
+from votesync_cli.chaos.slow.lost_updates import Loss
+from votesync_cli.chaos.slow.machine import TwoWriters
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.escapes import escape_codes
 from votesync_cli.result import plural

@@ -8,9 +8,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from votesync_cli.chaos.accesses import COMPARED_BYTES, AccessHistory, Arrived, Done
-from votesync_cli.chaos.lost_updates import judge_updates
-from votesync_cli.chaos.slow_findings import describe_doubt, list_last_steps
+from votesync_cli.chaos.slow.accesses import COMPARED_BYTES, AccessHistory, Arrived, Done
+from votesync_cli.chaos.slow.findings import describe_doubt, list_last_steps
+from votesync_cli.chaos.slow.lost_updates import judge_updates
 
 HEALTH_CHECK = 99
 

@@ -4,8 +4,8 @@ import itertools
 
 import pytest
 
-from votesync_cli.chaos.accesses import Arrived, Done
-from votesync_cli.chaos.turn_gate import FileState, TurnGate
+from votesync_cli.chaos.slow.accesses import Arrived, Done
+from votesync_cli.chaos.slow.turn_gate import FileState, TurnGate
 
 
 def play(script, *, is_empty=False, may_overlap=False):
