@@ -19,7 +19,7 @@ class CommitHook(BuildHookInterface):  # type: ignore[type-arg]  # hatchling's o
         if version == "editable" or not (root / ".git").exists():
             return
         sys.path.insert(0, self.root)
-        from votesync_cli.version import git_commit
+        from votesync_cli.support.version import git_commit
 
         commit = git_commit()
         if commit:

@@ -20,7 +20,7 @@ from benchmarks.procs import ROOT, BenchmarkError, child_environment, python
 from benchmarks.store import Result, say
 from votesync_cli.cluster.engines.docker.images.build_context import image_name
 from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE
-from votesync_cli.programs import command_output
+from votesync_cli.support.programs import command_output
 
 NODES = (5, 15, 32)
 IDLE_SECONDS = 21.0  # one interval of the health checks of the largest cluster

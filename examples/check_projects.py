@@ -32,10 +32,10 @@ from votesync_cli.cluster.project.declared_file import read_declared_file
 from votesync_cli.cluster.project.services import OUTPUT_VARIABLE
 from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE
 from votesync_cli.errors import VotesyncError
-from votesync_cli.escapes import escape_codes
 from votesync_cli.grading.classroom.folders import NotGraded, describe_files, prepare_copy
 from votesync_cli.grading.classroom.grading import NOT_GRADED, grade_class, print_line
-from votesync_cli.programs import end_process, find_compose
+from votesync_cli.output.escapes import escape_codes
+from votesync_cli.support.programs import end_process, find_compose
 
 QUESTIONS = {
     "keeps_running": "Starts and runs?",

@@ -23,8 +23,8 @@ from votesync_cli.grading.classroom.program import run_program
 from votesync_cli.grading.grade.failure_report import omit_shown_faults
 from votesync_cli.grading.grade.promises import PROMISES, REPORT_ORDER
 from votesync_cli.grading.grade.scenarios import LEVELS, SCENARIOS, list_scenarios_testing, select_scenarios
-from votesync_cli.programs import end_process
 from votesync_cli.result import plural
+from votesync_cli.support.programs import end_process
 
 CLEANUP_SECONDS = 120  # for `grade` to remove its clusters and print its results after the time limit
 COLUMNS = ("student", "outcome", "reason", "runs", "runs_left", *PROMISES, "missing", "notes", "score")

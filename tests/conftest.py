@@ -11,7 +11,7 @@ import pytest
 from hypothesis import HealthCheck, Phase, settings
 
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.progress import redirect_progress
+from votesync_cli.output.progress import redirect_progress
 
 # A failed assertion in a shared helper shows its values too. This has to come before the first import from there.
 pytest.register_assert_rewrite("tests.support")

@@ -164,7 +164,7 @@ def test_programs_and_requests_reach_the_debug_log():
 def test_suppressed_errors_reach_the_debug_log():
     checked = (source for source in CLI if not source.name.startswith(MAY_SUPPRESS))
     found = (f"{source.name}:{node.lineno}" for source in checked for node in find_unlogged_errors(source.nodes))
-    none(found, "use suppress_and_log or log_suppressed_error of votesync_cli/debug_log.py:")
+    none(found, "use suppress_and_log or log_suppressed_error of votesync_cli/support/debug_log.py:")
 
 
 def test_exceptions_to_lint_rules_have_reasons():
@@ -181,7 +181,7 @@ IMPORTERS = {
     "rich": (
         "votesync_cli/views/",
         "votesync_cli/result",
-        "votesync_cli/progress",
+        "votesync_cli/output/progress",
         "votesync_cli/evidence/reading/connections",
     ),
     "segno": ("votesync_cli/live/",),
@@ -201,7 +201,7 @@ def test_libraries_are_imported_only_by_their_adapters():
 
 
 MAY_SPELL_COMMANDS = (
-    "votesync_cli/advice",
+    "votesync_cli/output/advice",
     "votesync_cli/views/report/",  # in documents that are read elsewhere
     "votesync_cli/views/timeline/page",  # likewise
     "votesync_cli/cluster/project/compose/file",  # likewise
@@ -227,4 +227,4 @@ def test_suggested_commands_are_made_in_one_place():
     cli = (source for source in CODE if source.name.startswith("votesync_cli/"))
     checked = (source for source in cli if not source.name.startswith(MAY_SPELL_COMMANDS))
     found = (f"{source.name}:{line}" for source in checked for line in find_spelled_commands(source.tree))
-    none(found, "use votesync_cli/advice.py, which adds the options that select the project:")
+    none(found, "use votesync_cli/output/advice.py, which adds the options that select the project:")

@@ -27,7 +27,7 @@ def _run() -> None:
     while_idle = _exit_at_once if while_running is signal.default_int_handler else while_running
     signal.signal(signal.SIGINT, while_idle)
     from votesync_cli.commands.app import main as run
-    from votesync_cli.streams import tolerate_closed_pipes
+    from votesync_cli.output.streams import tolerate_closed_pipes
 
     tolerate_closed_pipes()
     sys.unraisablehook = _repeat_ignored_interrupt

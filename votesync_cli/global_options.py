@@ -7,8 +7,8 @@ import sys
 from dataclasses import dataclass
 from pathlib import Path
 
-from votesync_cli.advice import ProjectFlags
-from votesync_cli.debug_log import is_debugging_on_terminal
+from votesync_cli.output.advice import ProjectFlags
+from votesync_cli.support.debug_log import is_debugging_on_terminal
 
 
 @dataclass(frozen=True, slots=True)

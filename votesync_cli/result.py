@@ -8,8 +8,8 @@ from dataclasses import dataclass
 from typing import Any, Protocol
 
 from node_runtime.protocol.formatting import plural as plural
-from votesync_cli.debug_log import suppress_and_log
-from votesync_cli.escapes import escape_text as escape_text
+from votesync_cli.output.escapes import escape_text as escape_text
+from votesync_cli.support.debug_log import suppress_and_log
 
 
 def format_size(size: int) -> str:

@@ -16,19 +16,19 @@ from tests.support.projects import parse
 from votesync.records import to_single_line
 from votesync_cli.cluster.engines.log_files import lines_from_chunks
 from votesync_cli.cluster.project.compose.variables import parse_env_file
-from votesync_cli.durations import parse_duration
 from votesync_cli.errors import VotesyncError
-from votesync_cli.escapes import escape_codes
 from votesync_cli.evidence.votelog.activity import ActivityReader, label_message
 from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.evidence.votelog.events import LogReader
 from votesync_cli.evidence.votelog.node_output import list_own_lines
 from votesync_cli.live.log_filter import read_state_lines
-from votesync_cli.printed_errors import excerpt_output, find_error, find_main_error
+from votesync_cli.output.escapes import escape_codes
+from votesync_cli.output.wrapping import wrap_line
 from votesync_cli.sections.reader import read_sections
+from votesync_cli.support.durations import parse_duration
+from votesync_cli.support.printed_errors import excerpt_output, find_error, find_main_error
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.normalize import normalized_file
-from votesync_cli.wrapping import wrap_line
 
 
 def find_costly_match(use):

@@ -18,8 +18,8 @@ from unittest import mock
 import votesync as library
 from tests.support.cli import ROOT, votesync
 from tests.support.waiting import LIMIT, until
-from votesync_cli import system
-from votesync_cli.progress import redirect_progress
+from votesync_cli.output.progress import redirect_progress
+from votesync_cli.support import system
 
 COMMAND = re.compile(r"`votesync ((?:up|recover|replace|stop|fault heal)\b[^`]*)`")
 MESSAGE = re.compile(rb"m-[0-9a-f]{8}")

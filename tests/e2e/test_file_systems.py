@@ -18,7 +18,7 @@ from tests.e2e.docker.docker_cluster import wipe
 from tests.support.cli import ROOT, install_script
 from tests.support.local_projects import sweep
 from tests.support.waiting import LIMIT
-from votesync_cli.system import is_root
+from votesync_cli.support.system import is_root
 
 USER = 54321
 DOCKER_SOCKET = Path("/var/run/docker.sock")

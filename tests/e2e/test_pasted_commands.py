@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.cli import install_script, votesync
 from tests.support.waiting import LIMIT
-from votesync_cli.advice import COMMAND_PATTERN
+from votesync_cli.output.advice import COMMAND_PATTERN
 
 
 class Shell:

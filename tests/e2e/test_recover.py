@@ -8,7 +8,7 @@ import pytest
 
 from tests.support import recovery_project
 from tests.support.cli import python
-from votesync_cli import system
+from votesync_cli.support import system
 
 project = recovery_project.project
 

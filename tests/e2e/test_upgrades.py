@@ -14,7 +14,7 @@ from tests.e2e.workspace import Workspace
 from tests.released.versions import COMMITS, LAST_RELEASE, PRODUCT, ROOT, code_of
 from tests.support.files import find_files
 from tests.support.waiting import LIMIT, until
-from votesync_cli.progress import redirect_progress
+from votesync_cli.output.progress import redirect_progress
 
 long = pytest.mark.long
 pytestmark = pytest.mark.parametrize("project", ["local", pytest.param("docker", marks=long)], indirect=True)

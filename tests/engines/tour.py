@@ -13,7 +13,7 @@ from tests.engines.registry import serve_image
 from tests.support.waiting import LIMIT, until
 from votesync_cli.cluster.engines.docker.connection import open_api
 from votesync_cli.cluster.engines.docker.images.pull import pull_image
-from votesync_cli.progress import redirect_steps
+from votesync_cli.output.progress import redirect_steps
 
 ENGINE = os.environ["MACHINE_ENGINE"]
 CONTAINERD_ENGINES = {"docker", "rootless"}

@@ -13,7 +13,7 @@ from tests.released.versions import COMMITS, LAST_RELEASE, code_of
 from tests.support.backups import read_saved_file
 from tests.support.leaks import check_steps_after_a_leak
 from tests.support.waiting import until
-from votesync_cli.progress import redirect_progress
+from votesync_cli.output.progress import redirect_progress
 
 pytestmark = pytest.mark.xdist_group("hosts")  # one set of hosts for all of them
 

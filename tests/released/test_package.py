@@ -75,7 +75,7 @@ def test_packages_are_whole_and_know_their_commit(tmp_path):
     with zipfile.ZipFile(wheel) as archive:
         archive.extractall(target)
     version = run(
-        sys.executable, "-S", "-c", "from votesync_cli.version import full_version as v; print(v())", directory=target
+        sys.executable, "-S", "-c", "from votesync_cli.support.version import full_version as v; print(v())", directory=target
     )
     assert run("git", "rev-parse", "--short=7", "HEAD", directory=checkout) in version
     assert {path.name for path in (ROOT / "templates").iterdir()} == {path.name for path in target.glob("*/templates/*")}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from votesync_cli.advice import COMMAND_PATTERN
+from votesync_cli.output.advice import COMMAND_PATTERN
 
 SNAPSHOT_DIR = Path(__file__).parents[1] / "unit" / "snapshots"
 

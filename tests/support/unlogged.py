@@ -13,14 +13,14 @@ OWNERS = {
 # These end a wait or a command, and are no errors.
 NO_ERRORS = {"KeyboardInterrupt", "OutputClosed", "BlockingIOError", "queue.Empty", "queue.Full"}
 MAY_SUPPRESS = (
-    "votesync_cli/debug_log",
-    "votesync_cli/streams",  # the log is written through it
+    "votesync_cli/support/debug_log",
+    "votesync_cli/output/streams",  # the log is written through it
     "votesync_cli/cluster/engines/local/time_recorder",  # a program of its own, which imports only the standard library
     "votesync_cli/chaos/slow/lease_holder",  # the same
     "votesync_cli/chaos/slow/tracer_program",  # the same
     # Decoders, which try each line in several ways. That a line is invalid is their result.
     "votesync_cli/evidence/votelog/",
-    "votesync_cli/jsonlines",
+    "votesync_cli/support/jsonlines",
     "votesync_cli/verify/",
 )
 

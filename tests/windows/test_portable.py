@@ -17,7 +17,7 @@ NAMES = {  # what these modules have on POSIX only
 # Nodes run in containers or as processes of the local engine, and `demo` and `grade` use more where they can.
 CORNERS = [
     "node_runtime/platform.py",
-    "votesync_cli/system.py",
+    "votesync_cli/support/system.py",
     "node_runtime/[bdlns]*.py",
     "node_runtime/disk/storage.py",
     "node_runtime/net/*",

@@ -26,7 +26,7 @@ from votesync_cli.evidence.reading.following import read_file_stamp
 from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Leader, LogReader, Start, Timeout
 from votesync_cli.evidence.votelog.recording import clock_offset
 from votesync_cli.evidence.votelog.wording import describe_event
-from votesync_cli.jsonlines import read_limited_lines
+from votesync_cli.support.jsonlines import read_limited_lines
 from votesync_cli.verify.verdict import CheckedFile, Status
 
 STOP_GRACE_S = 10.0  # for a client to exit before it is killed

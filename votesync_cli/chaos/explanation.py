@@ -7,9 +7,9 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.advice import format_command, format_command_line, format_fresh_chaos
 from votesync_cli.chaos.run import ChaosRun
 from votesync_cli.evidence.reading.missing_file import describe_other_files
+from votesync_cli.output.advice import format_command, format_command_line, format_fresh_chaos
 from votesync_cli.result import PagePart, Quote
 from votesync_cli.sections.reader import find_overlaps
 from votesync_cli.verify.check import Evidence

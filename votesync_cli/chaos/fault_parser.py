@@ -12,11 +12,11 @@ from typing import Any, NamedTuple
 
 from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS, Amount, FaultKind
 from node_runtime.protocol.faults import format_amount, format_title
-from votesync_cli.advice import format_command_line
 from votesync_cli.cluster.project.spec import parse_node_id
-from votesync_cli.debug_log import log_suppressed_error
-from votesync_cli.durations import parse_duration
 from votesync_cli.errors import UsageError, nearest
+from votesync_cli.output.advice import format_command_line
+from votesync_cli.support.debug_log import log_suppressed_error
+from votesync_cli.support.durations import parse_duration
 
 ROLES = ("leader", "follower", "writer", "minority", "majority", "all")
 

@@ -16,7 +16,6 @@ from node_runtime.protocol.fault_kinds import FAULT_KINDS
 from node_runtime.protocol.fault_tracker import list_faults
 from node_runtime.protocol.faults import FaultRule, join_ids
 from node_runtime.protocol.old_faults import UnnamedRules
-from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.chaos.fault_parser import ParsedFault, Request, parse_fault
 from votesync_cli.cluster.deploy.recreation import Cause, find_recreation
 from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
@@ -33,8 +32,9 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.typed_names import join_display_names
 from votesync_cli.errors import CommandFailed, UsageError
 from votesync_cli.evidence.votelog.text import format_nodes
-from votesync_cli.majority import count_majority
+from votesync_cli.output.advice import ProjectFlags, format_command
 from votesync_cli.result import CommandResult, PagePart, Table
+from votesync_cli.support.majority import count_majority
 
 T = TypeVar("T")
 RuleTest = Callable[[FaultRule], bool]

@@ -12,14 +12,14 @@ from votesync_cli.chaos.stalls import StallDetector
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.following import ClusterFollower, read_file_stamp
 from votesync_cli.evidence.reading.open_messages import find_open_messages
 from votesync_cli.evidence.votelog.events import Event, Leader, LogReader, Start, StepDown, Timeout
 from votesync_cli.evidence.votelog.stream import HOLD_BACK_SECONDS
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import format_note, print_progress
+from votesync_cli.output.progress import format_note, print_progress
+from votesync_cli.support.debug_log import log_suppressed_error
 
 # The faults show which links are cut, and let the reader correct the times of a node whose clock is skewed.
 _NEEDED_LINE = re.compile(r'"event": ?"(leader|step_down|timeout|start|fault|heal)"')

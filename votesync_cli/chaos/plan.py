@@ -11,8 +11,8 @@ from random import Random
 
 from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS, Amount
 from votesync_cli.chaos.fault_parser import Request
-from votesync_cli.majority import count_majority, count_minority
 from votesync_cli.result import Table
+from votesync_cli.support.majority import count_majority, count_minority
 
 NODE_KINDS = ("kill", "pause", "stop")
 CHAOS_KINDS = (*NODE_KINDS, "client", *(kind.name for kind in FAULT_KINDS.values() if not kind.controls_timer))

@@ -15,7 +15,6 @@ from typing import Any, ClassVar, NamedTuple
 from node_runtime.client.history import now_mono
 from node_runtime.protocol.fault_kinds import FAULT_KINDS
 from node_runtime.protocol.faults import FaultRule
-from votesync_cli.advice import format_command
 from votesync_cli.chaos.evaluation import STOP_GRACE_S, has_histories
 from votesync_cli.chaos.inject import add_identity, nodes_with_role, send_to_all_nodes
 from votesync_cli.chaos.news import ChaosNews
@@ -29,16 +28,17 @@ from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, write_file
 from votesync_cli.cluster.project.services import ComposeProject, Service
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import Interrupted, VotesyncError
 from votesync_cli.evidence.reading.file_growth import FileGrowth
 from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.evidence.votelog.clocks import measure_zero
 from votesync_cli.evidence.votelog.stream import HOLD_BACK_SECONDS
-from votesync_cli.progress import print_progress, print_warning, show_status_line
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_progress, print_warning, show_status_line
 from votesync_cli.result import PagePart
-from votesync_cli.system import treat_termination_as_interrupt
+from votesync_cli.support.debug_log import suppress_and_log
+from votesync_cli.support.system import treat_termination_as_interrupt
 from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.finding import Code, Findings, on_run
 from votesync_cli.verify.run_facts import FileFacts

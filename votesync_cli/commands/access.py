@@ -12,18 +12,18 @@ from typing import Annotated
 import typer
 
 from node_runtime import platform
-from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.cluster_id import do_nodes_tell_id, read_id_for_clients
 from votesync_cli.cluster.engines.context import in_current_directory, open_project, read_project
 from votesync_cli.cluster.project.state import Intent
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.client_access import list_access_addresses, read_client_keys
 from votesync_cli.operations.survey import diagnose_project
-from votesync_cli.progress import print_progress
+from votesync_cli.output.advice import format_command, format_command_line
+from votesync_cli.output.progress import print_progress
 from votesync_cli.result import CommandResult, FileContent
+from votesync_cli.support.debug_log import suppress_and_log
 
 HostOption = Annotated[
     str | None,

@@ -12,12 +12,12 @@ from typing import Annotated, Any
 import typer
 from typer.core import TyperCommand
 
-from votesync_cli.advice import quote_word
 from votesync_cli.cluster.engines.selection import ENGINES
 from votesync_cli.commands import completions
 from votesync_cli.commands.typer_adapter import CommandApp, VotesyncGroup
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import print_note
+from votesync_cli.output.advice import quote_word
+from votesync_cli.output.progress import print_note
 
 # Each command has the module that defines it, and its summary for `votesync --help` and TAB completion.
 COMMANDS = {
@@ -200,7 +200,7 @@ def _parse_engine(name: str) -> str:
 
 def _print_version(wanted: bool) -> None:
     if wanted:
-        from votesync_cli.version import full_version
+        from votesync_cli.support.version import full_version
 
         typer.echo(f"votesync {full_version()}")
         raise typer.Exit

@@ -11,7 +11,6 @@ import typer
 
 from node_runtime import platform
 from node_runtime.protocol.layout import STATE_DIR_NAME
-from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.cluster.engines.cluster_id import is_separate, read_cluster_id
 from votesync_cli.cluster.engines.context import compose_sources, open_engine, read_project
 from votesync_cli.cluster.engines.selection import REMOTE_ENGINES, exists_on_engine
@@ -20,14 +19,15 @@ from votesync_cli.cluster.project.project_files import translate_os_errors
 from votesync_cli.cluster.project.recovery import generation_hint
 from votesync_cli.cluster.project.services import OUTPUT_FILE
 from votesync_cli.errors import EnvironmentFault, UsageError
-from votesync_cli.escapes import escape_codes
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.operations.backup.archive import PROJECT, ArchiveReader, Manifest
 from votesync_cli.operations.backup.creation import create_backup
 from votesync_cli.operations.backup.restoration import check_archive, restore_backup
+from votesync_cli.output.advice import ProjectFlags, format_command
+from votesync_cli.output.escapes import escape_codes
 from votesync_cli.result import CommandResult, format_size, plural
-from votesync_cli.system import treat_termination_as_interrupt
+from votesync_cli.support.jsonlines import pick_attributes
+from votesync_cli.support.system import treat_termination_as_interrupt
 
 _MAX_NAMES = 12
 

@@ -21,7 +21,7 @@ from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.commands.options import parse_duration_option
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.load_here import forward_to_node, run_load_generator
-from votesync_cli.progress import print_progress
+from votesync_cli.output.progress import print_progress
 from votesync_cli.result import CommandResult
 from votesync_cli.views.bench.figures import LoadPlan, build_bench_result, parse_load_report
 

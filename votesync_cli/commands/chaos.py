@@ -11,7 +11,6 @@ from typing import Annotated
 import typer
 
 from node_runtime.protocol.messages import MAX_NODES
-from votesync_cli.advice import format_command_line
 from votesync_cli.chaos.plan import CHAOS_KINDS, DEFAULT_KINDS, draw_chaos_plan, schedule_table
 from votesync_cli.chaos.results import ChaosResult
 from votesync_cli.chaos.slow.plan import SLOW_KIND, draw_delays
@@ -24,6 +23,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.chaos import run_chaos
 from votesync_cli.operations.chaos_setup import DEFAULT_SECONDS, ChaosSettings, StartFailed
 from votesync_cli.operations.verification import verify_run
+from votesync_cli.output.advice import format_command_line
 from votesync_cli.result import CommandResult, PagePart, Table, plural
 from votesync_cli.verify.decision import decide
 from votesync_cli.verify.finding import Code, Question, on_run

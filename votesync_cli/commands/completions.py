@@ -15,8 +15,8 @@ import typer
 from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, find_sources
 from votesync_cli.cluster.project.spec import parse_node_service_name
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import VotesyncError
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 _MAX_CHARACTERS = 1024 * 1024  # characters of a compose file that are searched
 _SERVICE = re.compile(r"(?m)^( +|\t)([\w.-]+):[ \t]*(?:#.*)?$")

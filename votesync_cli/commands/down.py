@@ -8,7 +8,6 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.context import compose_sources, read_project_or_empty, warn_of_project_above
 from votesync_cli.cluster.engines.existing import describe_other_containers
 from votesync_cli.cluster.project import journals, removal
@@ -17,7 +16,8 @@ from votesync_cli.cluster.project.services import ComposeProject, describe_other
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.remove import RemovalResult, describe_recorded_run, remove_project
-from votesync_cli.progress import print_note
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_note
 from votesync_cli.result import Said, plural
 from votesync_cli.views.steps import show_steps
 

@@ -11,7 +11,6 @@ from typing import Annotated
 import typer
 
 from node_runtime.protocol.fault_kinds import FAULT_KINDS, FaultKind
-from votesync_cli.advice import ProjectFlags, format_command_line
 from votesync_cli.chaos import inject
 from votesync_cli.chaos.inject import FaultDone
 from votesync_cli.cluster.engines.context import open_project, warn_of_project_above
@@ -20,6 +19,7 @@ from votesync_cli.commands.options import parse_duration_option
 from votesync_cli.commands.typer_adapter import CommandApp
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.faults import heal_faults, start_fault
+from votesync_cli.output.advice import ProjectFlags, format_command_line
 from votesync_cli.result import CommandResult
 
 fault = CommandApp(

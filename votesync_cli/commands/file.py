@@ -16,7 +16,6 @@ from votesync.entries import Entry, EntryParser, LogReplaced
 from votesync.read_cursor import Cursor
 from votesync.read_file import is_whole, read_chunk
 from votesync.read_machine import FILE_IN_DOUBT
-from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.cluster.engines.base import RemoteHosts
 from votesync_cli.cluster.engines.context import is_remote, open_engine, read_project
 from votesync_cli.cluster.engines.log_files import lines_from_chunks
@@ -24,15 +23,16 @@ from votesync_cli.cluster.engines.node_status import look_at_nodes
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import parse_point_in_time
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut, VotesyncError
-from votesync_cli.escapes import escape_codes
 from votesync_cli.evidence.reading.missing_file import advise_on_missing_output
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.operations.stale_copy import check_hosts_file
-from votesync_cli.progress import print_warning
-from votesync_cli.streams import stop_if_output_is_closed
+from votesync_cli.output.advice import ProjectFlags, format_command
+from votesync_cli.output.escapes import escape_codes
+from votesync_cli.output.progress import print_warning
+from votesync_cli.output.streams import stop_if_output_is_closed
+from votesync_cli.support.debug_log import suppress_and_log
+from votesync_cli.support.jsonlines import pick_attributes
 
 Chunks = Generator[bytes, None, None]
 

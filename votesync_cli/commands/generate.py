@@ -6,7 +6,6 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.advice import format_command_line, name_compose, quote_word
 from votesync_cli.cluster.engines.context import in_current_directory
 from votesync_cli.cluster.engines.selection import recorded_engine
 from votesync_cli.cluster.project.compose.sources import FILE_NAMES
@@ -18,7 +17,8 @@ from votesync_cli.operations.draft import draft_compose_file
 from votesync_cli.operations.saving import save_draft, write_compose_file
 from votesync_cli.operations.standalone import check_portable, write_standalone_files
 from votesync_cli.operations.survey import warn_of_unfit_journals
-from votesync_cli.progress import print_note
+from votesync_cli.output.advice import format_command_line, name_compose, quote_word
+from votesync_cli.output.progress import print_note
 from votesync_cli.result import Said, plural, shorten_path
 
 StandaloneOption = Annotated[

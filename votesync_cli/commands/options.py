@@ -17,9 +17,9 @@ from node_runtime.protocol.config import TUNABLES, format_variable
 from votesync_cli.cluster.project.project_files import translate_os_errors
 from votesync_cli.cluster.project.spec import OPTIONS, SETTING_TYPES, flag_of
 from votesync_cli.commands import completions
-from votesync_cli.debug_log import suppress_and_log
-from votesync_cli.durations import parse_duration
 from votesync_cli.errors import UsageError, nearest
+from votesync_cli.support.debug_log import suppress_and_log
+from votesync_cli.support.durations import parse_duration
 
 SECONDS_PER_YEAR = 31_536_000
 _NODE_HELP = "A node's id or service name, a role (leader, follower, writer, minority, majority, all), or clients."

@@ -10,7 +10,7 @@ from votesync_cli.cluster.project.services import describe_other_services
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.inspection import list_services
 from votesync_cli.operations.rows import build_service_row, sort_services
-from votesync_cli.progress import print_note
+from votesync_cli.output.progress import print_note
 from votesync_cli.result import CommandResult, Table
 
 _COLUMNS = ("service", "role", "id", "state", "health", "address")

@@ -15,7 +15,6 @@ from node_runtime.file_system import is_same_path
 from node_runtime.recovery.evidence import Basis, Disagreement
 from node_runtime.recovery.salvage import DiscardingSink, Salvage
 from node_runtime.recovery.survivors import Survivor
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.deploy.stopping import stop_all
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.any_engine import restore_records
@@ -28,7 +27,6 @@ from votesync_cli.cluster.project.state import ORDINARY_STATES, RECOVERABLE_STAT
 from votesync_cli.cluster.project.uploads import are_all_waiting
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.operations.draft import draft_compose_file, read_or_draft_project
 from votesync_cli.operations.recovery.histories import count_lost_acks, find_sent_lines
 from votesync_cli.operations.recovery.phases import (
@@ -43,8 +41,10 @@ from votesync_cli.operations.recovery.phases import (
 from votesync_cli.operations.recovery.remains import Remains, convert_recovery_errors, read_remains
 from votesync_cli.operations.saving import save_draft
 from votesync_cli.operations.survey import diagnose_project
-from votesync_cli.progress import print_progress, print_warning
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_progress, print_warning
 from votesync_cli.result import CommandResult, PagePart, Table, plural
+from votesync_cli.support.jsonlines import pick_attributes
 from votesync_cli.verify.quoting import printable_text
 
 _REASONS = {

@@ -6,7 +6,6 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.deploy.membership import SETTLE_SECONDS, change_members, wait_until_replaceable
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines import selection
@@ -24,7 +23,8 @@ from votesync_cli.evidence.runs import recorder
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.saving import create_mounted_directories
 from votesync_cli.operations.survey import diagnose_project
-from votesync_cli.progress import print_progress
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_progress
 from votesync_cli.result import Said
 
 NodeArgument = Annotated[list[str], typer.Argument(metavar="NODE", help="An id or a service name.", show_default=False)]

@@ -7,7 +7,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Annotated
 
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.context import read_project
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.compose.file import template_file
@@ -31,6 +30,7 @@ from votesync_cli.operations.next_steps import Request
 from votesync_cli.operations.run_outcome import conclude_run
 from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
 from votesync_cli.operations.verification import CheckOptions, check_run
+from votesync_cli.output.advice import format_command
 from votesync_cli.result import CommandResult
 from votesync_cli.verify.history import Histories
 from votesync_cli.verify.unanswered import find_unanswered

@@ -10,7 +10,6 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.advice import format_command, format_command_line, quote_word
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.context import compose_sources, open_engine, read_project_or_empty, warn_of_project_above
 from votesync_cli.cluster.project.ownership import require_own_state
@@ -18,7 +17,6 @@ from votesync_cli.cluster.project.spec import WATCH_RATE
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import output_option
 from votesync_cli.commands.typer_adapter import CommandApp
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
 from votesync_cli.evidence.reading.locate import find_runs_directory, resolve_run_directory
 from votesync_cli.evidence.runs import recorder, store
@@ -28,9 +26,11 @@ from votesync_cli.evidence.runs.logs import read_file_lines
 from votesync_cli.evidence.runs.prune import find_prune_candidates, parse_age, remove_runs
 from votesync_cli.evidence.runs.results import RunSummary, prune_result, run_details, run_listing, size_notice
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.jsonlines import parse_json_lines
-from votesync_cli.progress import print_note, print_progress
+from votesync_cli.output.advice import format_command, format_command_line, quote_word
+from votesync_cli.output.progress import print_note, print_progress
 from votesync_cli.result import CommandResult, Said, format_size
+from votesync_cli.support.debug_log import suppress_and_log
+from votesync_cli.support.jsonlines import parse_json_lines
 
 runs = CommandApp(
     invoke_without_command=True,

@@ -23,7 +23,6 @@ from node_runtime.protocol.messages import MAX_TIME
 from votesync_cli.cluster.engines.context import compose_file_path, open_project, read_project, warn_of_project_above
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import timeout_option
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.sending.account import RepeatedOptions, SendAccount
@@ -32,6 +31,7 @@ from votesync_cli.operations.sending.lines import send_lines
 from votesync_cli.operations.sending.routes import ProjectRoute, open_access_route, open_named_route
 from votesync_cli.operations.sending.stop_signals import StopRequest
 from votesync_cli.result import CommandResult
+from votesync_cli.support.debug_log import log_suppressed_error
 
 LinesArgument = Annotated[
     list[str] | None, typer.Argument(metavar="[LINE]...", help="Lines to append; omit them or use - to read standard input.")

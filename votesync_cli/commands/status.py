@@ -6,7 +6,6 @@ import sys
 from collections.abc import Iterator, Sequence
 
 from node_runtime.protocol.fault_tracker import list_faults
-from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.engines.base import NodeStatus, name_nodes
 from votesync_cli.cluster.project.kept_files import describe_kept_files
 from votesync_cli.cluster.project.state import ORDINARY_STATES, Intent, ProjectState
@@ -15,11 +14,12 @@ from votesync_cli.evidence.cluster_advice import advise_on_cluster, describe_abi
 from votesync_cli.evidence.lag import count_lag
 from votesync_cli.evidence.votelog.text import describe_damaged_part, describe_role, format_nodes
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.majority import is_majority
 from votesync_cli.operations.inspection import STATUS_TIMEOUT, query_cluster
 from votesync_cli.operations.rows import build_status_row
-from votesync_cli.progress import print_warning
+from votesync_cli.output.advice import add_project_flags, format_command
+from votesync_cli.output.progress import print_warning
 from votesync_cli.result import CommandResult, Table
+from votesync_cli.support.majority import is_majority
 
 _NUMBERS = ("term", "leader", "decided", "written", "lag", "queue")
 _UNITS = "DECIDED and LAG count rounds, WRITTEN counts bytes, and QUEUE counts messages."

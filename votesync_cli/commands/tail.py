@@ -8,7 +8,6 @@ from typing import Annotated
 import typer
 
 from node_runtime.protocol.events import EVENT_TYPES
-from votesync_cli.advice import format_command_line
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import RunOption, parse_point_in_time
 from votesync_cli.errors import UsageError, nearest
@@ -17,6 +16,7 @@ from votesync_cli.evidence.votelog.events import CLUSTER_EVENT_KINDS
 from votesync_cli.evidence.votelog.rounds import ROUND
 from votesync_cli.evidence.votelog.stream import Selection
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.output.advice import format_command_line
 from votesync_cli.views.tail.options import DisplayOptions
 from votesync_cli.views.tail.show import show_votes
 

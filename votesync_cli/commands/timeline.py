@@ -9,10 +9,7 @@ from typing import Annotated, Any
 import typer
 
 from node_runtime.file_system import read_small_file
-from votesync_cli.advice import format_command_line
 from votesync_cli.commands.options import HistoryOption, RunOption, VotesOption, output_option
-from votesync_cli.debug_log import log_suppressed_error
-from votesync_cli.decoding import convert_to_utf8
 from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.evidence import EvidenceOverrides
@@ -24,7 +21,10 @@ from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.evidence.votelog.rounds import MAX_LOST_ROUNDS
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import print_progress
+from votesync_cli.output.advice import format_command_line
+from votesync_cli.output.progress import print_progress
+from votesync_cli.support.debug_log import log_suppressed_error
+from votesync_cli.support.decoding import convert_to_utf8
 from votesync_cli.verify.decision import read_conclusion
 from votesync_cli.views.explain.lookup import describe_coverage
 from votesync_cli.views.timeline.building import (

@@ -20,8 +20,8 @@ from votesync_cli.evidence.reading.stall import describe_stall
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.sampling import Sampler
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.output.streams import stop_if_output_is_closed
 from votesync_cli.result import CommandResult
-from votesync_cli.streams import stop_if_output_is_closed
 from votesync_cli.verify.history import read_histories
 from votesync_cli.verify.unanswered import find_unanswered
 from votesync_cli.views.top.custom_writer import build_custom_who_result

@@ -23,13 +23,13 @@ from typing import Any
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from votesync_cli.advice import advise_for, format_command
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import OPEN_FILES_HINT, EnvironmentFault, VotesyncError
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import print_progress
-from votesync_cli.streams import OutputClosed, configure_streams
-from votesync_cli.wrapping import format_for_stderr
+from votesync_cli.output.advice import advise_for, format_command
+from votesync_cli.output.progress import print_progress
+from votesync_cli.output.streams import OutputClosed, configure_streams
+from votesync_cli.output.wrapping import format_for_stderr
+from votesync_cli.support.debug_log import log_suppressed_error
 
 # A command's function returns a `Result`, an iterator of results, or an exit code.
 CommandFunction = Callable[..., Any]

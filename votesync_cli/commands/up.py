@@ -8,7 +8,6 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.advice import ProjectFlags, advise_for
 from votesync_cli.cluster.engines.any_engine import restore_records
 from votesync_cli.cluster.engines.context import in_current_directory, open_engine, warn_of_project_above
 from votesync_cli.cluster.project.node_source import require_supported_source
@@ -20,9 +19,10 @@ from votesync_cli.operations.draft import draft_compose_file
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.operations.up.data_check import choose_intent
 from votesync_cli.operations.up.steps import plan_start, start_cluster
-from votesync_cli.progress import print_note, print_progress
+from votesync_cli.output.advice import ProjectFlags, advise_for
+from votesync_cli.output.progress import print_note, print_progress
 from votesync_cli.result import CommandResult, Said
-from votesync_cli.system import treat_termination_as_interrupt
+from votesync_cli.support.system import treat_termination_as_interrupt
 from votesync_cli.views.start_summary import describe_plan, summarize_start
 from votesync_cli.views.steps import show_steps
 

@@ -12,7 +12,6 @@ from typing import Annotated
 
 import typer
 
-from votesync_cli.advice import advise_for, format_command, quote_word
 from votesync_cli.cluster.project.compose.sources import OVERRIDES
 from votesync_cli.commands.options import HistoryOption, MessagesOption, RunOption, VotesOption
 from votesync_cli.errors import EnvironmentFault, UsageError
@@ -23,6 +22,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.next_steps import Request
 from votesync_cli.operations.run_outcome import conclude_run
 from votesync_cli.operations.verification import CheckOptions, check_run, open_checked_text, verify_run
+from votesync_cli.output.advice import advise_for, format_command, quote_word
 from votesync_cli.result import CommandResult
 from votesync_cli.verify import self_test as selftest
 from votesync_cli.verify.decision import decide

@@ -13,7 +13,6 @@ import typer
 from node_runtime.client.history import read_events
 from node_runtime.errors import ConfigError
 from node_runtime.protocol.config import LoadConfig, has_default_rate
-from votesync_cli.advice import add_project_flags, advise_fresh_start, format_command
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState, no_such_service_error
 from votesync_cli.cluster.engines.context import last_lines, open_project
 from votesync_cli.cluster.engines.idle_clients import describe_untested_nodes
@@ -21,7 +20,6 @@ from votesync_cli.cluster.engines.node_status import not_working_reason
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL, poll_for, query_in_parallel, wait_until
 from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, ComposeProject, Service, describe_other_services
 from votesync_cli.commands.options import parse_timeout, timeout_option
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut
 from votesync_cli.evidence.reading.earlier_starts import describe_failed_start
 from votesync_cli.evidence.reading.file_growth import FileGrowth
@@ -30,10 +28,12 @@ from votesync_cli.evidence.reading.missing_file import describe_rollback
 from votesync_cli.evidence.reading.observing import record_facts
 from votesync_cli.evidence.reading.watching import RunWatch
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.jsonlines import read_limited_lines
 from votesync_cli.operations.write_obstacle import find_write_obstacle
-from votesync_cli.progress import is_showing_steps, print_note, print_progress, report_activity
+from votesync_cli.output.advice import add_project_flags, advise_fresh_start, format_command
+from votesync_cli.output.progress import is_showing_steps, print_note, print_progress, report_activity
 from votesync_cli.result import CommandResult, plural
+from votesync_cli.support.debug_log import suppress_and_log
+from votesync_cli.support.jsonlines import read_limited_lines
 from votesync_cli.views.steps import show_steps
 
 REQUEST_TIMEOUT = 30.0  # seconds for starting a Python process next to a client

@@ -17,7 +17,6 @@ import typer
 
 from node_runtime import platform
 from node_runtime.protocol.layout import SHARED_DIR_NAME
-from votesync_cli import system
 from votesync_cli.cluster.engines.context import find_base_image
 from votesync_cli.cluster.engines.selection import connect_docker
 from votesync_cli.cluster.project.services import OUTPUT_FILE
@@ -27,8 +26,9 @@ from votesync_cli.commands.options import check_known
 from votesync_cli.demo.scenarios import SCENARIOS
 from votesync_cli.errors import CommandFailed, Interrupted, VotesyncError
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import print_progress
+from votesync_cli.output.progress import print_progress
 from votesync_cli.result import CommandResult, Table
+from votesync_cli.support import system
 
 NamesArgument = Annotated[
     list[str] | None,

@@ -10,11 +10,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.node_report import NodeReport
 from votesync_cli.demo.steps import Command, Focus, Scenario, ScenarioStep, Setup, StateCheck, is_healthy
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.votelog.cluster_state import ClusterState, term_at
+from votesync_cli.output.advice import format_command
 
 NODES = 5
 SLOW_LINK_SECONDS = 5  # the time that is left to notice the winner of an election, and to cut its links

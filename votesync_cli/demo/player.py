@@ -14,10 +14,8 @@ from typing import Any
 
 from node_runtime import platform
 from node_runtime.protocol.layout import SHARED_DIR_NAME
-from votesync_cli import system
 from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.cluster.project.services import OUTPUT_FILE
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.demo.process import RunningCommand
 from votesync_cli.demo.scenarios import SCENARIOS, VERIFY_STEP
 from votesync_cli.demo.steps import Command, ScenarioStep, Setup
@@ -25,7 +23,9 @@ from votesync_cli.errors import CommandFailed, Interrupted, TimedOut
 from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.evidence.votelog.text import format_duration
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.jsonlines import parse_json_lines
+from votesync_cli.support import system
+from votesync_cli.support.debug_log import suppress_and_log
+from votesync_cli.support.jsonlines import parse_json_lines
 from votesync_cli.views.terminal import colorize, create_console
 
 WIDTH = 78  # columns of narration; short lines are easier to read on a projector

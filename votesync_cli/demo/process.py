@@ -15,8 +15,8 @@ import threading
 from pathlib import Path
 
 from node_runtime import platform
-from votesync_cli.debug_log import WITHOUT_DEBUG_LOG, suppress_and_log
-from votesync_cli.programs import start_program
+from votesync_cli.support.debug_log import WITHOUT_DEBUG_LOG, suppress_and_log
+from votesync_cli.support.programs import start_program
 
 STOP_TIMEOUT = 60.0  # seconds that a command gets to roll back after an interrupt
 _COLORS = re.compile(r"\x1b\[[\d;]*[A-Za-z]|\r")

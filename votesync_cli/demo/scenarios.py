@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 from votesync_cli.demo.steps import Command, Focus, Scenario, ScenarioStep, Setup, is_healthy
 from votesync_cli.evidence.votelog.text import spell_number
-from votesync_cli.majority import count_minority
+from votesync_cli.support.majority import count_minority
 from votesync_cli.verify.wording import capitalize
 from votesync_cli.views.timeline.captions import can_decide
 

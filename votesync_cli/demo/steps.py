@@ -10,7 +10,7 @@ from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.cluster.engines.node_report import NodeReport
 from votesync_cli.evidence.votelog.cluster_state import ClusterState
 from votesync_cli.evidence.votelog.text import spell_number
-from votesync_cli.majority import count_majority
+from votesync_cli.support.majority import count_majority
 
 StateCheck = Callable[[ClusterState], bool]
 StatusCheck = Callable[[Mapping[str, NodeReport]], bool]  # gets the status of each node, by id

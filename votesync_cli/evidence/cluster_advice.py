@@ -10,10 +10,10 @@ from collections.abc import Container, Iterator, Sequence
 
 from node_runtime.errors import RECOVER_HINT
 from node_runtime.protocol.formatting import plural
-from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.engines.base import NodeStatus, advise_on_idle_nodes
 from votesync_cli.evidence.lag import find_leader
-from votesync_cli.majority import is_majority
+from votesync_cli.output.advice import add_project_flags, format_command
+from votesync_cli.support.majority import is_majority
 
 _BLOCKING_KINDS = frozenset({"cut", "drop", "delay", "rate"})  # these faults can keep nodes from electing a leader
 

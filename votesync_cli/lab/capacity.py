@@ -14,7 +14,7 @@ from typing import NamedTuple
 
 import psutil
 
-from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.support.debug_log import suppress_and_log
 
 MIN_PROCESS_MEMORY = 64 << 20  # bytes that are reserved for each node of a cluster, and for its links
 MEMORY_GROWTH = 2  # under load, a node may need this many times the memory that it needed for its first message

@@ -30,7 +30,6 @@ from node_runtime import platform
 from node_runtime.errors import ConfigError
 from node_runtime.permissions import make_private
 from node_runtime.protocol.config import Address, LoadConfig, order_nodes_for_client
-from votesync_cli.advice import ProjectFlags, advise_for, format_command_line, quote_word
 from votesync_cli.chaos.inject import FaultDone
 from votesync_cli.cluster.engines.context import open_project, read_project, read_project_or_empty
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE
@@ -60,9 +59,10 @@ from votesync_cli.operations.sending.lines import send_text
 from votesync_cli.operations.services import apply_action
 from votesync_cli.operations.up.steps import start_cluster
 from votesync_cli.operations.verification import verify_run
-from votesync_cli.programs import start_program
-from votesync_cli.progress import redirect_progress
+from votesync_cli.output.advice import ProjectFlags, advise_for, format_command_line, quote_word
+from votesync_cli.output.progress import redirect_progress
 from votesync_cli.result import Said
+from votesync_cli.support.programs import start_program
 from votesync_cli.verify.verdict import Report
 from votesync_cli.views.start_summary import summarize_start
 from votesync_cli.views.tail.options import DisplayOptions

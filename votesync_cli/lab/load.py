@@ -12,9 +12,9 @@ from node_runtime.errors import NodeError
 from node_runtime.load.batch import Latencies, run_batch
 from node_runtime.protocol.config import LoadConfig
 from votesync_cli.cluster.engines.polling import wait_until
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, TimedOut
 from votesync_cli.result import plural
+from votesync_cli.support.debug_log import suppress_and_log
 
 __tracebackhide__ = True  # pytest shows the line of the test, not of this module
 

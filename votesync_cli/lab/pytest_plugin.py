@@ -198,7 +198,7 @@ def pytest_terminal_summary(terminalreporter: Any) -> None:
 
 def _failure_sections(cluster: Cluster) -> Iterator[tuple[str, str]]:
     """Yield the title and the text of each section for pytest's report."""
-    from votesync_cli.advice import ProjectFlags, format_command_line, quote_word
+    from votesync_cli.output.advice import ProjectFlags, format_command_line, quote_word
     from votesync_cli.views.page import render_page_text
 
     def render_verdict() -> str:

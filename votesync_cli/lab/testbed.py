@@ -21,7 +21,6 @@ from votesync_cli.cluster.engines.local.ports import is_port_free
 from votesync_cli.cluster.project.project_files import make_directory, translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import LINKS_SERVICE, LOOPBACK, node_service_name
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.evidence.reading.evidence import NO_OVERRIDES, ROUND_END_WAIT_SECONDS
 from votesync_cli.evidence.reading.finders import open_run_evidence
@@ -34,6 +33,7 @@ from votesync_cli.operations.next_steps import Request
 from votesync_cli.operations.run_outcome import conclude_run
 from votesync_cli.operations.verification import check_run
 from votesync_cli.sections.reader import read_sections
+from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.verify.verdict import Report
 
 _MAX_LINE = 1 << 20  # bytes

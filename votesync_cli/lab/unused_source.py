@@ -11,7 +11,7 @@ from node_runtime.file_system import is_same_path
 from votesync_cli.cluster.project.node_source import PACKAGE, find_source_edits
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.progress import print_progress
+from votesync_cli.output.progress import print_progress
 
 printed_warnings: list[str] = []  # the pytest plugin repeats them, since pytest hides the stderr of a test that passes
 

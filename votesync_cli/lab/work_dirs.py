@@ -15,7 +15,7 @@ from node_runtime import platform
 from node_runtime.file_system import is_inside
 from node_runtime.protocol.layout import STATE_DIR_NAME
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, copy_file, make_directory
-from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.support.debug_log import suppress_and_log
 
 MAX_FILES = 1000
 MAX_BYTES = 32 * 1024 * 1024

@@ -11,14 +11,14 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from node_runtime import platform
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.path_text import remove_directories
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.evidence.reading.following import read_file_stamp
-from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.live.hub import EventHub
 from votesync_cli.live.runner import CommandCancelled
 from votesync_cli.live.watch import ClusterWatcher
+from votesync_cli.output.advice import format_command
+from votesync_cli.support.debug_log import log_suppressed_error
+from votesync_cli.support.jsonlines import parse_json_lines
 from votesync_cli.verify.decision import Result
 from votesync_cli.verify.finding import Code
 from votesync_cli.views.timeline.page import describe_verdict

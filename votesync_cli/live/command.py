@@ -20,7 +20,6 @@ import typer
 from votesync_cli.cluster.engines.context import compose_file_path, open_project
 from votesync_cli.commands.options import ClusterOptions, RunOption
 from votesync_cli.commands.up import up
-from votesync_cli.debug_log import TimedAction
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source
@@ -28,7 +27,8 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.live.guard import Guard
 from votesync_cli.live.run_page import LivePage, RunPage
 from votesync_cli.live.server import build_page_app
-from votesync_cli.progress import print_progress
+from votesync_cli.output.progress import print_progress
+from votesync_cli.support.debug_log import TimedAction
 from votesync_cli.views.timeline.building import render_whole_run
 
 DEFAULT_PORT = 8765

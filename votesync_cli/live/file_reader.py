@@ -8,9 +8,9 @@ from pathlib import Path
 
 from node_runtime.protocol.block_parser import split_incomplete_block
 from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.evidence.reading.file_cursor import FileCursor
 from votesync_cli.evidence.votelog.blocks import FileRound, parse_file_rounds
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.views.timeline.page import ShownMessage, list_shown_messages
 
 _CHUNK_SIZE = 1 << 20

@@ -10,7 +10,7 @@ from collections import Counter, deque
 from collections.abc import AsyncIterator
 from typing import Any, NamedTuple
 
-from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.support.debug_log import suppress_and_log
 
 MAX_VIEWERS = 400
 MAX_UPDATES = 1000  # kept for viewers that are behind; a viewer that has missed more reloads the page

@@ -16,7 +16,6 @@ from dataclasses import asdict
 from typing import Any
 
 from node_runtime.protocol.fault_kinds import FAULT_KINDS
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.context import open_project
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.engines.polling import poll_for, wait_until
@@ -33,7 +32,8 @@ from votesync_cli.live.page_actions import run_action
 from votesync_cli.live.watch import LOG_DELAY, ClusterWatcher
 from votesync_cli.operations.faults import start_fault
 from votesync_cli.operations.sending.lines import describe_replies
-from votesync_cli.progress import print_progress, print_warning
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_progress, print_warning
 
 LESSONS = {**SCENARIOS, "split-vote": SPLIT_VOTE, "short-log": SHORT_LOG, "figure-8": FIGURE_8}
 MIN_NODES = 3

@@ -17,8 +17,8 @@ import uvicorn
 from starlette.types import ASGIApp
 
 from node_runtime.platform import STOP_SIGNALS
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import EnvironmentFault, UsageError
+from votesync_cli.support.debug_log import log_suppressed_error
 
 # Names of network adapters on Linux, macOS and Windows.
 _VIRTUAL = re.compile(

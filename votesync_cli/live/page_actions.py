@@ -12,9 +12,9 @@ from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.evidence.votelog.text import format_nodes
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.majority import includes_majority
 from votesync_cli.operations.faults import heal_faults, heal_one_fault, start_fault
 from votesync_cli.operations.services import apply_action
+from votesync_cli.support.majority import includes_majority
 
 SLOW_LINKS = ("delay", "all", "300ms")  # covers most of the range of the election timeouts
 SLOW_FOR = 2.5  # seconds: two or three elections

@@ -18,7 +18,6 @@ from votesync_cli.cluster.engines.context import open_project
 from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.following import OBSERVE_SECONDS, VIEWER_NICENESS
 from votesync_cli.global_options import GlobalOptions
@@ -30,6 +29,7 @@ from votesync_cli.live.lesson import LESSONS, LessonRunner
 from votesync_cli.live.messages import MessageSender
 from votesync_cli.live.server import LiveHandlers, PageActions, build_page_app
 from votesync_cli.live.watch import ClusterWatcher, LogFacts
+from votesync_cli.support.debug_log import log_suppressed_error
 from votesync_cli.views.timeline.building import render_page_data
 
 

@@ -10,9 +10,9 @@ from collections.abc import Callable, Sequence
 
 from node_runtime import platform
 from votesync_cli.cluster.engines.context import compose_file_path
-from votesync_cli.debug_log import WITHOUT_DEBUG_LOG, suppress_and_log
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.programs import start_program
+from votesync_cli.support.debug_log import WITHOUT_DEBUG_LOG, suppress_and_log
+from votesync_cli.support.programs import start_program
 
 COMMAND_TIMEOUT = 120.0  # seconds
 _POLL_INTERVAL = 0.1  # seconds between two calls of `should_cancel`

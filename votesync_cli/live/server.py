@@ -18,9 +18,9 @@ from starlette.routing import Mount, Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from votesync_cli.errors import VotesyncError
-from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.live.guard import Guard
 from votesync_cli.live.hub import EventHub
+from votesync_cli.support.jsonlines import parse_json_object
 
 MAX_BODY_BYTES = 4096  # bytes
 

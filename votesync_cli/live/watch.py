@@ -16,14 +16,12 @@ from node_runtime import platform
 from node_runtime.client.history import now_mono
 from node_runtime.file_system import file_size
 from node_runtime.protocol.faults import FaultRule
-from votesync_cli import system
 from votesync_cli.chaos.inject import read_stored_faults
 from votesync_cli.chaos.slow.run import list_replicas
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import last_lines
 from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.display import open_earlier_logs
 from votesync_cli.evidence.reading.following import (
@@ -47,6 +45,8 @@ from votesync_cli.live.file_reader import SharedFileReader
 from votesync_cli.live.hub import EventHub
 from votesync_cli.live.log_filter import LogFilter, read_state_lines
 from votesync_cli.live.run_change import RunChange
+from votesync_cli.support import system
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.views.timeline.page import MAX_LAST_LINES, list_last_lines
 
 UPDATE_INTERVAL = 0.25  # seconds between two updates

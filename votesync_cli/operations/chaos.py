@@ -8,7 +8,6 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
-from votesync_cli.advice import format_command
 from votesync_cli.chaos import evaluation
 from votesync_cli.chaos.explanation import list_test_steps, show_violation
 from votesync_cli.chaos.results import ChaosResult, Counts, find_inconclusive_reasons, timeline_table
@@ -33,7 +32,8 @@ from votesync_cli.operations.file_watch import FileWatch
 from votesync_cli.operations.next_steps import Request
 from votesync_cli.operations.run_outcome import conclude_run, list_private_directories
 from votesync_cli.operations.verification import CheckOptions, check_run
-from votesync_cli.progress import print_progress, show_status_line
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_progress, show_status_line
 from votesync_cli.verify.decision import Result
 from votesync_cli.verify.finding import Code, Step, on_run
 from votesync_cli.verify.run_facts import summarize_file

@@ -12,7 +12,6 @@ from typing import NamedTuple
 
 from node_runtime.file_system import file_size
 from node_runtime.protocol.fault_kinds import FAULT_KINDS, LOCAL_KINDS
-from votesync_cli.advice import advise_for, format_command, get_project_flags
 from votesync_cli.chaos import evaluation
 from votesync_cli.chaos.inject import RESPONSE_TIMEOUT_S, allows_faults
 from votesync_cli.chaos.news import ChaosNews
@@ -44,14 +43,15 @@ from votesync_cli.operations.up.backend import StartWatcher
 from votesync_cli.operations.up.old_cluster import OldCluster
 from votesync_cli.operations.up.steps import start_cluster
 from votesync_cli.operations.verification import check_run
-from votesync_cli.progress import (
+from votesync_cli.output.advice import advise_for, format_command, get_project_flags
+from votesync_cli.output.progress import (
     is_progress_on_terminal,
     print_note,
     print_progress,
     redirect_progress,
 )
 from votesync_cli.result import PagePart, plural
-from votesync_cli.system import treat_termination_as_interrupt
+from votesync_cli.support.system import treat_termination_as_interrupt
 from votesync_cli.verify.stored_facts import ChaosFacts
 from votesync_cli.verify.verdict import CheckedFile
 

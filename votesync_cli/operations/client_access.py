@@ -9,12 +9,12 @@ from typing import NamedTuple
 from node_runtime.client.credentials import NO_CREDENTIALS, Credentials
 from node_runtime.protocol.config import Address, parse_peers
 from node_runtime.tls import TlsError, client_context
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project.project_files import translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject, Service
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault
+from votesync_cli.output.advice import format_command
+from votesync_cli.support.debug_log import suppress_and_log
 
 
 class ClientKeys(NamedTuple):

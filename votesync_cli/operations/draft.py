@@ -16,7 +16,6 @@ from node_runtime.file_system import file_size, find_relative_path
 from node_runtime.protocol.config import DEMO_WINDOW_MS
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
 from node_runtime.state_paths import StatePaths
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import (
@@ -57,15 +56,16 @@ from votesync_cli.cluster.project.spec import (
     flag_of,
 )
 from votesync_cli.cluster.project.unmet_options import find_unmet_options
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
 from votesync_cli.evidence.runs import store
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations import lost_settings
 from votesync_cli.operations.lost_settings import LostFile
 from votesync_cli.operations.rendering import render_project
-from votesync_cli.progress import Notice, is_showing_steps, print_note, print_warning
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import Notice, is_showing_steps, print_note, print_warning
 from votesync_cli.result import plural
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 _USER = re.compile(r'^  user: "(\d+):(\d+)"$', re.MULTILINE)
 

@@ -12,7 +12,6 @@ from pathlib import Path
 
 from node_runtime.file_system import file_size
 from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.deploy.edited_scripts import describe_edited_script
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, ServiceState
 from votesync_cli.cluster.engines.idle_clients import advise_on_sending
@@ -22,7 +21,8 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.runs.file_copies import delay_writers, keep_file, keep_for_good
 from votesync_cli.evidence.runs.starts import HASHED_BYTES, Start
-from votesync_cli.progress import print_note, print_warning
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_note, print_warning
 
 
 class FileWatch:

@@ -16,10 +16,10 @@ from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, ServiceStat
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.project_files import HISTORY_DIR, separate_file
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.evidence.runs import store
-from votesync_cli.progress import print_progress
+from votesync_cli.output.progress import print_progress
 from votesync_cli.result import plural
+from votesync_cli.support.debug_log import suppress_and_log
 
 
 def separate_hard_links(engine: Engine, project: ComposeProject, observed: Sequence[ServiceState]) -> None:

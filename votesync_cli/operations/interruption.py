@@ -4,15 +4,15 @@ import contextlib
 import sys
 import threading
 
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import ACTIVE_STATES
 from votesync_cli.cluster.engines.context import compose_file_path, read_project
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import print_progress, redirect_progress
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_progress, redirect_progress
 from votesync_cli.result import plural
+from votesync_cli.support.debug_log import suppress_and_log
 
 _ANSWER_SECONDS = 2.0  # an engine that hangs may be the reason for Ctrl-C
 

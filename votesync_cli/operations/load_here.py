@@ -13,13 +13,13 @@ from collections.abc import Iterator, Sequence
 
 from node_runtime import platform
 from node_runtime.net.splice import splice_sockets
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import Engine, ExecResult
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
 from votesync_cli.errors import TimedOut, VotesyncError
-from votesync_cli.programs import run_program
-from votesync_cli.progress import print_progress
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_progress
+from votesync_cli.support.programs import run_program
 
 
 @contextlib.contextmanager

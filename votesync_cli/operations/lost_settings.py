@@ -9,7 +9,6 @@ from typing import Any
 
 from node_runtime.errors import ConfigError
 from node_runtime.protocol.config import TUNABLES, read_tunable
-from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines.base import Creation, ServiceState
 from votesync_cli.cluster.engines.existing import ExistingServices, describe_other_containers
 from votesync_cli.cluster.project import journals
@@ -27,11 +26,12 @@ from votesync_cli.cluster.project.spec import (
     format_option,
     node_service_name,
 )
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import UsageError
 from votesync_cli.evidence.runs import store
-from votesync_cli.progress import Notice, print_warning
+from votesync_cli.output.advice import format_command, format_retry
+from votesync_cli.output.progress import Notice, print_warning
 from votesync_cli.result import plural
+from votesync_cli.support.debug_log import suppress_and_log
 
 
 @dataclass(frozen=True, slots=True)

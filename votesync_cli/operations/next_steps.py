@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from votesync_cli.advice import advise_fresh_start, format_command, format_command_line, quote_word
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.missing_file import advise_on_missing_output, has_no_messages
 from votesync_cli.evidence.reading.stall import is_running_client
+from votesync_cli.output.advice import advise_fresh_start, format_command, format_command_line, quote_word
 from votesync_cli.verify.finding import Step
 from votesync_cli.verify.message_count import count_added
 from votesync_cli.verify.next_step import format_next_step

@@ -6,7 +6,6 @@ import contextlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from votesync_cli.advice import format_command_line
 from votesync_cli.cluster.deploy.compose_choice import look_for_compose_early
 from votesync_cli.cluster.deploy.stopping import report_services, stop_cluster
 from votesync_cli.cluster.engines import selection
@@ -26,7 +25,8 @@ from votesync_cli.evidence.runs.file_copies import keep_during_stop, release_spa
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.hard_links import separate_runs
 from votesync_cli.operations.survey import can_read_journals, diagnose_project
-from votesync_cli.progress import print_progress, report_activity
+from votesync_cli.output.advice import format_command_line
+from votesync_cli.output.progress import print_progress, report_activity
 
 # Returns the context in which a project's running services are stopped, which protects its file.
 StopGuard = Callable[[Engine, ComposeProject], contextlib.AbstractContextManager[None]]

@@ -8,7 +8,6 @@ from math import inf
 from pathlib import Path
 
 from node_runtime.state_paths import StatePaths
-from votesync_cli.advice import format_command, get_project_flags
 from votesync_cli.cluster.deploy.failures import has_crashed, has_ended, has_finished, have_all_nodes_finished
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.idle_clients import advise_on_sending
@@ -41,6 +40,7 @@ from votesync_cli.evidence.runs.starts import Start
 from votesync_cli.evidence.runs.verdicts import OUTDATED, RunVerdict, hash_checked_bytes, stamp_run, update_verdict
 from votesync_cli.operations.next_steps import Request, list_steps
 from votesync_cli.operations.write_obstacle import find_write_obstacle
+from votesync_cli.output.advice import format_command, get_project_flags
 from votesync_cli.result import plural
 from votesync_cli.verify.decision import Result
 from votesync_cli.verify.finding import Code, Step

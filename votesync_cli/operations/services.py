@@ -6,7 +6,6 @@ import contextlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from votesync_cli.advice import advise_fresh_start, format_command
 from votesync_cli.chaos.fault_parser import ROLES
 from votesync_cli.chaos.inject import resolve_role
 from votesync_cli.cluster.deploy.exits import explain_exit, find_failed_starts
@@ -25,7 +24,8 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.file_watch import FileWatch, describe_continued_file
 from votesync_cli.operations.restart import prepare_start
 from votesync_cli.operations.sidecars import warn_of_sidecars
-from votesync_cli.progress import print_note, print_progress
+from votesync_cli.output.advice import advise_fresh_start, format_command
+from votesync_cli.output.progress import print_note, print_progress
 from votesync_cli.result import Said
 
 _DOWN = ("created", "exited", "dead")

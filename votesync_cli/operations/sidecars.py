@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from votesync_cli.advice import format_compose_command, quote_word
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.progress import print_warning
+from votesync_cli.output.advice import format_compose_command, quote_word
+from votesync_cli.output.progress import print_warning
 
 
 def warn_of_sidecars(engine: Engine, project: ComposeProject, renewed: Iterable[ServiceState]) -> None:

@@ -8,7 +8,6 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from node_runtime.file_system import file_size
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine, RemoteHosts
 from votesync_cli.cluster.engines.journal_facts import find_journal_place
@@ -19,7 +18,8 @@ from votesync_cli.cluster.project.project_files import relative_to_cwd, translat
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import print_warning
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_warning
 
 _COMPARED_BYTES = 64 * 1024
 

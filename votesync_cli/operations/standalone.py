@@ -8,7 +8,6 @@ from pathlib import Path
 from node_runtime import __version__
 from node_runtime.file_system import is_inside
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
-from votesync_cli.advice import quote_word
 from votesync_cli.cluster.engines.docker.images.build_context import STANDALONE_DOCKERFILE
 from votesync_cli.cluster.project.compose.file import template_file
 from votesync_cli.cluster.project.compose.sources import FILE_NAMES
@@ -23,7 +22,8 @@ from votesync_cli.cluster.project.project_files import (
 )
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import UsageError
-from votesync_cli.progress import print_note, print_progress, print_warning
+from votesync_cli.output.advice import quote_word
+from votesync_cli.output.progress import print_note, print_progress, print_warning
 
 _README = "README.md"
 _DOCKERIGNORE = f"""\

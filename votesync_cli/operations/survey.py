@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Literal
 from node_runtime.file_system import file_size
 from node_runtime.output_lock import REFUSING
 from node_runtime.recovery.quorum import Quorum
-from votesync_cli.advice import format_command
 from votesync_cli.chaos.inject import read_stored_faults
 from votesync_cli.cluster.deploy.recreation import Cause, find_recreations
 from votesync_cli.cluster.engines import selection
@@ -30,14 +29,15 @@ from votesync_cli.cluster.project.node_kinds import names_custom_node
 from votesync_cli.cluster.project.project_files import describe_broken_link, find_broken_link, relative_to_cwd
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
 from votesync_cli.cluster.project.state import EngineChange, Intent, ProjectDiagnosis, Survey, decide_state
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import VotesyncError
-from votesync_cli.escapes import escape_codes
-from votesync_cli.majority import is_majority
 from votesync_cli.operations.draft import read_last_run_settings
 from votesync_cli.operations.hard_links import has_hard_linked_journals
-from votesync_cli.progress import print_warning
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.escapes import escape_codes
+from votesync_cli.output.progress import print_warning
 from votesync_cli.result import plural
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.support.majority import is_majority
 
 if TYPE_CHECKING:
     from votesync_cli.operations.recovery.remains import Remains

@@ -19,12 +19,12 @@ from votesync_cli.cluster.project.project_files import (
     separate_file,
 )
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import EnvironmentFault, VotesyncError
-from votesync_cli.majority import count_minority
 from votesync_cli.operations.recovery.remains import Remains, convert_recovery_errors, read_remains
-from votesync_cli.progress import print_progress, print_warning
+from votesync_cli.output.progress import print_progress, print_warning
 from votesync_cli.result import plural
+from votesync_cli.support.debug_log import log_suppressed_error
+from votesync_cli.support.majority import count_minority
 
 
 class _FileWriter(LogSink):

@@ -12,9 +12,9 @@ from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.node_report import NodeReport, decode_report
 from votesync_cli.cluster.engines.polling import poll_until, query_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
-from votesync_cli.majority import is_majority
 from votesync_cli.result import plural
+from votesync_cli.support.debug_log import suppress_and_log
+from votesync_cli.support.majority import is_majority
 
 _ANSWER_SECONDS = 2.0
 _ELECTIONS = 4  # a node waits for as many timeouts before it tells its clients that there is no majority

@@ -10,9 +10,9 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, BinaryIO
 
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.cluster.project.services import BUILT_IN, NodeKind
+from votesync_cli.output.advice import format_command
 from votesync_cli.result import PagePart
 from votesync_cli.sections.reader import PrintedSections
 from votesync_cli.verify.client_starts import ClientStarts

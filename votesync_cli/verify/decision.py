@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import Any, NamedTuple
 
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.result import PagePart, Table
+from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.verify.finding import FAILURES, Code, Finding, Question, Reply, Step
 from votesync_cli.verify.next_step import show_next_step
 

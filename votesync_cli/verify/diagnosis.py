@@ -15,8 +15,8 @@ from itertools import count
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
-from votesync_cli.advice import format_command, format_command_line, quote_word
 from votesync_cli.cluster.project.same_entry import is_same_entry
+from votesync_cli.output.advice import format_command, format_command_line, quote_word
 from votesync_cli.result import shorten_path
 from votesync_cli.verify import change_wording
 from votesync_cli.verify.changes import Cause, FileChange, count_differences, find_changes

@@ -23,7 +23,7 @@ import msgspec
 from node_runtime.protocol.config import HISTORY_VERSION
 from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli.errors import check_format
-from votesync_cli.jsonlines import MAX_LINE_BYTES, parse_json_object, read_limited_lines
+from votesync_cli.support.jsonlines import MAX_LINE_BYTES, parse_json_object, read_limited_lines
 from votesync_cli.verify.verdict import Place
 
 NEVER = 2**63 - 1  # no acknowledgement

@@ -18,8 +18,8 @@ from pathlib import Path
 from typing import BinaryIO
 
 from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.decoding import convert_to_utf8, name_encoding
 from votesync_cli.errors import UsageError
+from votesync_cli.support.decoding import convert_to_utf8, name_encoding
 
 CR_LINE_ENDS = "CR as its line ends"
 BYTE_ORDER_MARK = "a byte order mark"

@@ -16,8 +16,8 @@ from typing import BinaryIO, NamedTuple
 
 from node_runtime.errors import JournalError
 from node_runtime.protocol.checkpoint import Checkpoint
-from votesync_cli.advice import format_command, quote_word
 from votesync_cli.cluster.project.services import JOURNAL_DIR
+from votesync_cli.output.advice import format_command, quote_word
 from votesync_cli.result import plural
 from votesync_cli.verify.journal_evidence import NodeJournal
 from votesync_cli.verify.quoting import count_lines, join_names, locate_offset, printable_text

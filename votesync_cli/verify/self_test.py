@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Any, Generic, TypeVar
 
 from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.result import CommandResult, Table
+from votesync_cli.support.jsonlines import pick_attributes
 from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.history import parse_event, read_histories
 from votesync_cli.verify.promises import RULES

@@ -10,8 +10,8 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Any, Self
 
-from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.result import PagePart, Quote, Table, plural
+from votesync_cli.support.jsonlines import pick_attributes
 from votesync_cli.verify.decision import Conclusion, Result, build_answer_table, show_idle_nodes
 from votesync_cli.verify.finding import Code, Finding
 from votesync_cli.verify.promises import RULES

@@ -17,9 +17,9 @@ from rich.text import Text
 
 from votesync_cli.evidence.votelog.text import PRE_CANDIDATE, SPARKLINE_BARS, spell_out_symbols
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.output.wrapping import wrap_line
 from votesync_cli.result import FileContent, PagePart, Quote, Table
 from votesync_cli.views.terminal import UNLIMITED_WIDTH, create_console, print_lines
-from votesync_cli.wrapping import wrap_line
 
 MAX_BAR_WIDTH = 40  # columns of the longest bar
 MIN_BAR_WIDTH = 6  # the same on a narrow terminal

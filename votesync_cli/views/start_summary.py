@@ -5,7 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import replace
 
-from votesync_cli.advice import (
+from votesync_cli.cluster.deploy.plan import Operation, effective_operations
+from votesync_cli.cluster.deploy.readiness import agreed_leader
+from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus
+from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, OUTPUT_FILE, ComposeProject
+from votesync_cli.operations.file_watch import describe_continued_file
+from votesync_cli.operations.up.compose_backend import describe_outdated_job, describe_outdated_service
+from votesync_cli.operations.up.steps import StartResult
+from votesync_cli.output.advice import (
     advise_fresh_start,
     format_command,
     format_command_list,
@@ -13,15 +20,8 @@ from votesync_cli.advice import (
     get_project_flags,
     quote_word,
 )
-from votesync_cli.cluster.deploy.plan import Operation, effective_operations
-from votesync_cli.cluster.deploy.readiness import agreed_leader
-from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus
-from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, OUTPUT_FILE, ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
-from votesync_cli.operations.file_watch import describe_continued_file
-from votesync_cli.operations.up.compose_backend import describe_outdated_job, describe_outdated_service
-from votesync_cli.operations.up.steps import StartResult
 from votesync_cli.result import CommandResult, Said, Table, plural
+from votesync_cli.support.debug_log import log_suppressed_error
 
 # Suggested at the first start of a project: a command and its description.
 NEXT_STEPS = (

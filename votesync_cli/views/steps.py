@@ -17,9 +17,9 @@ from rich.spinner import Spinner
 from rich.table import Table
 from rich.text import Text
 
-from votesync_cli import system
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import Phase, ProgressStep, is_progress_on_terminal, redirect_steps
+from votesync_cli.output.progress import Phase, ProgressStep, is_progress_on_terminal, redirect_steps
+from votesync_cli.support import system
 from votesync_cli.views.terminal import create_console, leave_display, restore_on_signals
 
 MAX_NODE_ROWS = 9  # more nodes share one row, as the clients always do

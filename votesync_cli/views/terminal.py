@@ -22,9 +22,10 @@ from rich.console import Console
 from rich.live import Live
 from rich.theme import Theme
 
-from votesync_cli import streams, system
-from votesync_cli.debug_log import suppress_and_log
-from votesync_cli.escapes import escape_codes
+from votesync_cli.output import streams
+from votesync_cli.output.escapes import escape_codes
+from votesync_cli.support import system
+from votesync_cli.support.debug_log import suppress_and_log
 
 UNLIMITED_WIDTH = 100_000  # for a pipe, so that no line is wrapped
 PIPE_TABLE_WIDTH = 120  # for tables that would fill any width, in a pipe without COLUMNS

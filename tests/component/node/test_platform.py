@@ -11,7 +11,7 @@ from tests.support.cli import python
 READER = """
 import signal, sys, threading
 from node_runtime import platform
-from votesync_cli import system
+from votesync_cli.support import system
 
 def interrupt_reader():
     while sys._current_frames()[threading.main_thread().ident].f_code.co_filename != platform.__file__:
@@ -40,7 +40,7 @@ for module, names in (os, ["SEEK_DATA", "SEEK_HOLE"]), (socket, ["TCP_USER_TIMEO
     for name in names:
         vars(module).pop(name, None)
 from node_runtime import platform
-from votesync_cli import system
+from votesync_cli.support import system
 
 class Reader(io.BufferedReader):
     def seek(self, offset, whence=0):

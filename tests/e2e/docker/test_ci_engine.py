@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 from tests.support.cli import ROOT
-from votesync_cli.system import is_root
+from votesync_cli.support.system import is_root
 
 # The functions of .ci/engine.sh that could start an engine are not called.
 ASK = f'source "{ROOT}/.ci/engine.sh"; if engine_sees_our_files; then echo sees; else echo blind; fi'

@@ -11,7 +11,7 @@ import pytest
 from tests.e2e.docker.docker_cluster import docker
 from tests.support.cli import ROOT
 from tests.support.ports import free_port
-from votesync_cli.programs import find_compose
+from votesync_cli.support.programs import find_compose
 
 # All students use the same names and port. votesync gives `store` no role. Git has dropped the empty folder `logs`.
 COMPOSE = """

@@ -20,7 +20,7 @@ from votesync_cli.chaos.slow.accesses import Arrived
 from votesync_cli.chaos.slow.tracer import Tracer
 from votesync_cli.cluster.engines.context import open_project
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.programs import find_compose
+from votesync_cli.support.programs import find_compose
 
 # Runs the statements of the file `do` once the test has written that, and then creates the file `done`.
 WAITING_NODE = """

@@ -9,7 +9,7 @@ from votesync_cli.cluster.engines.base import NodeStatus, ServiceState
 from votesync_cli.commands import doctor, ps, status, wait
 from votesync_cli.commands.doctor import Check
 from votesync_cli.operations.sending.lines import describe_replies
-from votesync_cli.progress import redirect_progress, track_progress
+from votesync_cli.output.progress import redirect_progress, track_progress
 from votesync_cli.result import CommandResult, Said, Table
 from votesync_cli.views.page import render_page_text
 from votesync_cli.views.start_summary import describe_plan

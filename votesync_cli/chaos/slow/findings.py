@@ -10,7 +10,7 @@ from votesync_cli.chaos.slow.accesses import AccessHistory, Done, Update
 from votesync_cli.chaos.slow.lost_updates import Loss
 from votesync_cli.chaos.slow.machine import TwoWriters
 from votesync_cli.cluster.engines.base import LogLine
-from votesync_cli.escapes import escape_codes
+from votesync_cli.output.escapes import escape_codes
 from votesync_cli.result import plural
 from votesync_cli.verify.quoting import printable_text
 

@@ -13,8 +13,8 @@ from node_runtime.file_system import file_size
 from votesync_cli.chaos.slow.accesses import Arrived, Done
 from votesync_cli.chaos.slow.lease import Lease
 from votesync_cli.cluster.engines.polling import poll_for
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.evidence.reading.stall import STALL_SECONDS
+from votesync_cli.support.debug_log import suppress_and_log
 
 _POLL_S = 0.01
 _COMPARED_BYTES = 4096

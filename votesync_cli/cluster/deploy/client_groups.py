@@ -9,7 +9,7 @@ from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.progress import print_note
+from votesync_cli.output.progress import print_note
 
 
 def announce_client_group(engine: Engine, project: ComposeProject, names: Collection[str]) -> None:

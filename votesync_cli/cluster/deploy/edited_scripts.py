@@ -7,8 +7,8 @@ from collections.abc import Iterable
 
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.result import shorten_path
+from votesync_cli.support.debug_log import suppress_and_log
 
 
 def describe_edited_script(project: ComposeProject, observed: Iterable[ServiceState]) -> str:

@@ -10,7 +10,6 @@ from itertools import chain, islice
 from pathlib import Path
 
 from node_runtime.protocol import votelog
-from votesync_cli.advice import add_project_flags, format_command, format_retry
 from votesync_cli.cluster.deploy.failures import (
     QUOTED_LINES,
     Failure,
@@ -34,11 +33,12 @@ from votesync_cli.cluster.engines.open_ports import may_finish
 from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
 from votesync_cli.cluster.project.project_files import relative_to_cwd, write_chunks
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut, VotesyncError
-from votesync_cli.printed_errors import excerpt_output
-from votesync_cli.progress import print_progress, print_warning
+from votesync_cli.output.advice import add_project_flags, format_command, format_retry
+from votesync_cli.output.progress import print_progress, print_warning
 from votesync_cli.result import format_quote
+from votesync_cli.support.debug_log import log_suppressed_error
+from votesync_cli.support.printed_errors import excerpt_output
 
 _ENVIRONMENT_EXIT_CODE = EnvironmentFault.exit_code  # a node exits with this code too: a full disk, a port in use
 _ANSWER_SECONDS = 15.0  # after this, a node that runs but does not answer yet counts as started

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from node_runtime.protocol.formatting import join_with_and
 from votesync_cli.cluster.engines.base import EXITED_STATES, LogLine, ServiceState
-from votesync_cli.printed_errors import TRACEBACK, PrintedError, excerpt_output, find_error
+from votesync_cli.support.printed_errors import TRACEBACK, PrintedError, excerpt_output, find_error
 
 SIGNAL_EXIT_CODES = {130: "interrupted", 137: "killed", 143: "stopped"}  # these say nothing about the program itself
 # A node closes its connections first, then prints its error, and then exits. So its clients may end that much before it does.

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from node_runtime.protocol.fault_tracker import list_faults
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import NodeStatus
+from votesync_cli.output.advice import format_command
 
 
 def name_active_faults(nodes: Sequence[NodeStatus]) -> str:

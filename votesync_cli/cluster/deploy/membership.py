@@ -10,7 +10,6 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from node_runtime.errors import RECOVER_HINT
-from votesync_cli.advice import add_project_flags, format_command
 from votesync_cli.cluster.engines.base import Engine, NodeStatus
 from votesync_cli.cluster.engines.node_report import decode_report
 from votesync_cli.cluster.engines.node_status import query_node_statuses
@@ -19,9 +18,10 @@ from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.peer_addresses import list_peer_addresses
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import node_service_name
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, TimedOut, VotesyncError
-from votesync_cli.progress import print_progress
+from votesync_cli.output.advice import add_project_flags, format_command
+from votesync_cli.output.progress import print_progress
+from votesync_cli.support.debug_log import suppress_and_log
 
 SETTLE_SECONDS = 10.0  # how long the other nodes may take to become healthy before a replacement is refused
 

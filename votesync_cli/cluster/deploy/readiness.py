@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Literal, get_args
 
 from votesync_cli.cluster.engines.base import NodeStatus
-from votesync_cli.majority import is_majority
+from votesync_cli.support.majority import is_majority
 
 ReadyCondition = Literal["answer", "leader", "agreement", "majority", "health"]  # later ones depend on earlier ones
 

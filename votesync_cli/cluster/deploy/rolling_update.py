@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from collections.abc import Sequence, Set
 
-from votesync_cli.advice import add_project_flags, format_retry
 from votesync_cli.cluster.deploy.fault_hints import name_active_faults, prepend_fault_hint
 from votesync_cli.cluster.deploy.monitor import StartMonitor
 from votesync_cli.cluster.deploy.plan import Operation
@@ -14,8 +13,9 @@ from votesync_cli.cluster.deploy.rollout import Rollout
 from votesync_cli.cluster.engines.base import NodeStatus, ServiceState
 from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.errors import TimedOut, VotesyncError
-from votesync_cli.majority import is_majority
-from votesync_cli.progress import print_progress
+from votesync_cli.output.advice import add_project_flags, format_retry
+from votesync_cli.output.progress import print_progress
+from votesync_cli.support.majority import is_majority
 
 REJOIN_SECONDS = 5.0  # how long an updated node may run without getting closer to rejoining the cluster
 

@@ -11,8 +11,8 @@ from votesync_cli.cluster.deploy.plan import Operation, effective_operations, gr
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import CommandFailed
+from votesync_cli.support.debug_log import log_suppressed_error
 
 
 @dataclass(slots=True)

@@ -11,7 +11,7 @@ from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, ServiceStat
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
-from votesync_cli.progress import Phase, ProgressStep, print_note, print_progress, report_step
+from votesync_cli.output.progress import Phase, ProgressStep, print_note, print_progress, report_step
 
 if TYPE_CHECKING:
     from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool

@@ -27,7 +27,7 @@ from votesync_cli.cluster.project.journals import find_markers_dir, has_name_on_
 from votesync_cli.cluster.project.path_text import decode_path, encode_resolved_path
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.support.debug_log import suppress_and_log
 
 
 def read_cluster_id(project: ComposeProject, observed: Sequence[ServiceState] = ()) -> str | None:

@@ -8,7 +8,6 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.any_engine import inspect_hosts, restore_records
 from votesync_cli.cluster.engines.base import Engine, ServiceState, advise_on_idle_nodes, no_such_service_error
@@ -27,12 +26,13 @@ from votesync_cli.cluster.project.ownership import require_own_state
 from votesync_cli.cluster.project.project_files import protect_state_dir
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, UsageError, VotesyncError
-from votesync_cli.escapes import escape_codes
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import print_note, print_progress, print_warning
+from votesync_cli.output.advice import ProjectFlags, format_command
+from votesync_cli.output.escapes import escape_codes
+from votesync_cli.output.progress import print_note, print_progress, print_warning
 from votesync_cli.result import plural
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 
 def compose_sources(global_options: GlobalOptions) -> ComposeSources:

@@ -7,14 +7,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 
 from node_runtime.protocol.layout import SHARED_DIR_NAME
-from votesync_cli.advice import ProjectFlags, format_compose_command, quote_word
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.any_engine import list_other_containers
 from votesync_cli.cluster.engines.base import Creation, ServiceState
 from votesync_cli.cluster.project.compose_reading import find_current_compose
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import EnvironmentFault
+from votesync_cli.output.advice import ProjectFlags, format_compose_command, quote_word
+from votesync_cli.support.debug_log import log_suppressed_error
 
 
 @dataclass(frozen=True, slots=True)

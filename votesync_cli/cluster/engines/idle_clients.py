@@ -6,12 +6,12 @@ import math
 from collections.abc import Sequence
 
 from node_runtime.file_system import file_size
-from votesync_cli.advice import advise_fresh_start, format_command, format_command_line, format_command_list
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
+from votesync_cli.output.advice import advise_fresh_start, format_command, format_command_line, format_command_list
 from votesync_cli.result import plural
+from votesync_cli.support.debug_log import log_suppressed_error
 
 
 def idle_clients_reason(engine: Engine, project: ComposeProject) -> str:

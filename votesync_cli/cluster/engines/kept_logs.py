@@ -9,7 +9,7 @@ from pathlib import Path
 from node_runtime.protocol.config import KEPT_LOG_FILE
 from votesync_cli.cluster.engines.log_files import read_chunks
 from votesync_cli.cluster.project.services import ComposeProject, Service
-from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.support.debug_log import suppress_and_log
 
 _CHUNK_BYTES = 1 << 20
 

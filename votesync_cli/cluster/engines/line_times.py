@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from votesync_cli.cluster.engines.polling import poll_for
-from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.support.debug_log import suppress_and_log
 
 _RECORD = re.compile(rb"(\d+) (\d+\.\d+)\n")
 _RECORD_DELAY_SECONDS = 2.0  # if a record has not come after this time, the recorder has ended

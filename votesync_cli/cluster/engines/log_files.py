@@ -22,7 +22,7 @@ from node_runtime.protocol.link_records import RECORD_START
 from votesync_cli.cluster.engines.base import LineFilter, LogLine
 from votesync_cli.cluster.engines.line_times import LineTimes
 from votesync_cli.cluster.engines.polling import poll_for
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 _POLL = 0.1  # seconds between two checks for new lines
 _LIVENESS_INTERVAL = 0.5  # seconds between two checks whether any service still runs

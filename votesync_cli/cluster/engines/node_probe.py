@@ -10,8 +10,8 @@ from typing import Any, NamedTuple
 from node_runtime.protocol.status import StatusProbe
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP
 from votesync_cli.cluster.engines.open_ports import OpenPorts, PortWait
-from votesync_cli.debug_log import log_suppressed_error
-from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.support.debug_log import log_suppressed_error
+from votesync_cli.support.jsonlines import parse_json_object
 
 REDIRECTS = "it sends its clients on to another node"
 SPEAKS_TEXT = "it speaks the text protocol: add `x-votesync: {node_protocol: text}` to the compose file"

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple, TypeVar, get_args
 
 from node_runtime.protocol.faults import FaultRule
 from node_runtime.protocol.status import RaftRole
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.support.debug_log import log_suppressed_error
 
 T = TypeVar("T")
 

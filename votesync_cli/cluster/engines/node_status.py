@@ -6,7 +6,6 @@ import time
 from collections.abc import Sequence
 from dataclasses import replace
 
-from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines.any_engine import inspect_hosts
 from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState, State
 from votesync_cli.cluster.engines.node_probe import StatusAnswer, probe_status
@@ -24,8 +23,9 @@ from votesync_cli.cluster.engines.open_ports import (
 from votesync_cli.cluster.engines.polling import poll_for, query_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject, NodeKind, Service
 from votesync_cli.errors import CommandFailed, VotesyncError
-from votesync_cli.escapes import escape_codes
-from votesync_cli.progress import print_progress
+from votesync_cli.output.advice import format_command, format_retry
+from votesync_cli.output.escapes import escape_codes
+from votesync_cli.output.progress import print_progress
 
 _ELECTION_SECONDS = 3.0
 _PORT_POLL_SECONDS = 0.5

@@ -15,7 +15,6 @@ from typing import NamedTuple
 
 from node_runtime.file_system import is_same_path
 from node_runtime.protocol.layout import SHARED_DIR_NAME
-from votesync_cli.advice import quote_word
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
 from votesync_cli.cluster.project.compose.sources import find_sources
@@ -24,8 +23,9 @@ from votesync_cli.cluster.project.loading import load_project
 from votesync_cli.cluster.project.ownership import read_last_used_file
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault, VotesyncError, importing
+from votesync_cli.output.advice import quote_word
+from votesync_cli.support.debug_log import suppress_and_log
 
 
 class RolesNotAssumed(NoNodeService):

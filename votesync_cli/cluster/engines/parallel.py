@@ -8,8 +8,8 @@ from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextvars import copy_context
 from typing import TypeVar
 
-from votesync_cli.advice import format_command
 from votesync_cli.errors import Interrupted
+from votesync_cli.output.advice import format_command
 
 T = TypeVar("T")
 

@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from node_runtime import platform
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.docker.podman import advise_on_podman
 from votesync_cli.cluster.project.project_files import (
     hold_lock,
@@ -23,9 +22,10 @@ from votesync_cli.cluster.project.project_files import (
     translate_os_errors,
     write_file,
 )
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault, UsageError, VotesyncError, importing
-from votesync_cli.progress import print_progress, print_warning, report_activity
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_progress, print_warning, report_activity
+from votesync_cli.support.debug_log import suppress_and_log
 
 if TYPE_CHECKING:
     from votesync_cli.cluster.engines.base import Engine

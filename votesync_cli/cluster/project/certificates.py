@@ -19,11 +19,11 @@ from node_runtime.file_system import ignore_refusal
 from node_runtime.protocol.config import TlsFiles
 from node_runtime.state_paths import StatePaths
 from node_runtime.tls import NODE_NAME, READ_TOKEN_FILE, identity_uri, monitoring_token, public_key_digest
-from votesync_cli import system
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_error, make_directory, translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import importing
+from votesync_cli.support import system
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 if TYPE_CHECKING:
     from cryptography import x509

@@ -13,9 +13,9 @@ from votesync_cli.cluster.project.compose.missing_nodes import NoNodeService
 from votesync_cli.cluster.project.compose.sources import ComposeSources
 from votesync_cli.cluster.project.node_source import PACKAGE
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import ComposeFileError, VotesyncError
-from votesync_cli.programs import command_output, find_compose
+from votesync_cli.support.debug_log import log_suppressed_error
+from votesync_cli.support.programs import command_output, find_compose
 
 QUERY_TIMEOUT = 60.0  # seconds for a command of Compose that changes nothing
 # These keys take parts of a service from another place. `format` is that of an `env_file`.

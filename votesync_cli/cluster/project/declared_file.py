@@ -11,9 +11,9 @@ from node_runtime.protocol.layout import STATE_DIR_NAME
 from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.project.compose.sources import ComposeSources
 from votesync_cli.cluster.project.services import OUTPUT_VARIABLE
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import UsageError
-from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.support.debug_log import suppress_and_log
+from votesync_cli.support.jsonlines import parse_json_object
 
 COMPANION_SUFFIXES = ("-wal", "-shm", "-journal", ".wal")  # SQLite and DuckDB add these to the name of a database
 IGNORED_NOTE = f"{OUTPUT_VARIABLE} is ignored: it is only for nodes of your own in a hand-written compose file."

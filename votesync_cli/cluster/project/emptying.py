@@ -12,10 +12,10 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from node_runtime.file_system import file_size
-from votesync_cli import system
 from votesync_cli.cluster.project.file_set import copy_files
 from votesync_cli.cluster.project.project_files import complete_file, file_starts_with, relative_to_cwd
 from votesync_cli.errors import CommandFailed
+from votesync_cli.support import system
 
 
 def copy_and_empty(copies: Mapping[Path, Path]) -> None:

@@ -12,12 +12,12 @@ from pathlib import Path
 
 from node_runtime.file_system import file_size, find_relative_path, is_inside
 from node_runtime.protocol.layout import SHARED_DIR_NAME
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.declared_file import COMPANION_SUFFIXES, advise_on_shell_value
 from votesync_cli.cluster.project.scripts import SCRIPT_SUFFIXES
 from votesync_cli.cluster.project.services import OUTPUT_FILE, OUTPUT_VARIABLE, Service
-from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.output.advice import format_command
 from votesync_cli.result import shorten_path
+from votesync_cli.support.debug_log import suppress_and_log
 
 _EXAMPLE_NAME = "visits.log"
 _MAX_SEARCHED = 1000  # entries of a mounted directory

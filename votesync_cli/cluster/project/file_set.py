@@ -14,8 +14,6 @@ from pathlib import Path
 
 from node_runtime import platform
 from node_runtime.file_system import file_size, ignore_refusal
-from votesync_cli import system
-from votesync_cli.advice import format_command_line, quote_word
 from votesync_cli.cluster.project.declared_file import COMPANION_SUFFIXES
 from votesync_cli.cluster.project.project_files import (
     chown_to_invoking_user,
@@ -27,6 +25,8 @@ from votesync_cli.cluster.project.project_files import (
 )
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import EnvironmentFault
+from votesync_cli.output.advice import format_command_line, quote_word
+from votesync_cli.support import system
 
 _INDEX_SUFFIX = "-shm"  # SQLite rebuilds this file from the others, and changes it even to read
 

@@ -20,7 +20,7 @@ from votesync_cli.cluster.project.project_files import (
 )
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject, Service
 from votesync_cli.cluster.project.spec import node_service_name
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 REPLACED = (
     b"replaced\n"  # the content of a node's marker file if a new journal may replace the old (docs/internals/decisions/0005)

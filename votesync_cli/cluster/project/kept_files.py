@@ -11,9 +11,9 @@ from node_runtime.file_system import file_size
 from node_runtime.protocol.blocks import KEPT_PREFIX
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
-from votesync_cli.progress import Notice
+from votesync_cli.output.progress import Notice
 from votesync_cli.result import plural
+from votesync_cli.support.debug_log import log_suppressed_error
 
 _OFFSET = re.compile(re.escape(KEPT_PREFIX) + r"(\d+)-")
 _MAX_NAMED_FILES = 3

@@ -13,9 +13,9 @@ from votesync_cli.cluster.project.declared_file import recall_declared_file
 from votesync_cli.cluster.project.first_members import resolve_fresh_peers
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.upgrade import is_one_builder_replaced, upgrade_overrides
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import ComposeFileError, UsageError
-from votesync_cli.programs import find_compose
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.support.programs import find_compose
 
 
 def load_project(

@@ -14,9 +14,9 @@ from pathlib import Path
 
 from node_runtime.file_system import is_deleted_file
 from node_runtime.state_paths import name_old_directory
-from votesync_cli import system
 from votesync_cli.cluster.project.project_files import OWNER_FILE, make_directory
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.support import system
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 RECOVERED_DIR = ".votesync-recovered"  # where `recover` prepares a journal that is not on the disk of `.votesync`
 _KEPT_NAME = re.compile(r"lost\+found|" + name_old_directory(r"\d{8}T\d{6}Z(-generation-\d+)?"))

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from node_runtime import platform
 from node_runtime.file_system import REFUSAL_ERRORS
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import EnvironmentFault
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 _REFUSALS = {*REFUSAL_ERRORS, errno.ENOLCK}  # NFS answers ENOLCK if its server runs no lock manager
 _HINT = "Move the project to a local disk; in WSL, to your Linux home directory (docs/reference/platforms.md)."

@@ -23,8 +23,8 @@ from votesync_cli.cluster.project.project_files import (
     write_file,
 )
 from votesync_cli.cluster.project.services import ComposeProject, Service
-from votesync_cli.debug_log import log_suppressed_error
-from votesync_cli.progress import print_warning
+from votesync_cli.output.progress import print_warning
+from votesync_cli.support.debug_log import log_suppressed_error
 
 # From linux/posix_acl.h and linux/posix_acl_xattr.h
 _ACCESS_LISTS = "system.posix_acl_access", "system.posix_acl_default"

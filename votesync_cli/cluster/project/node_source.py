@@ -10,8 +10,8 @@ from typing import NamedTuple
 
 from node_runtime import __file__ as _PACKAGE_FILE
 from node_runtime import __version__
-from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.errors import EnvironmentFault, UsageError
+from votesync_cli.output.advice import ProjectFlags, format_command
 
 DOCKERFILE = "Dockerfile"
 PACKAGE = "node_runtime"

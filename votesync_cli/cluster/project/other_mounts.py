@@ -15,9 +15,9 @@ from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.compose_reading import QUERY_TIMEOUT, find_current_compose, list_compose_options
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import parse_node_service_name
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import ComposeFileError
-from votesync_cli.programs import command_output
+from votesync_cli.support.debug_log import log_suppressed_error
+from votesync_cli.support.programs import command_output
 
 
 def list_other_mounts(project: ComposeProject) -> list[Path]:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from node_runtime.protocol.layout import MARKER_DIR
 from votesync_cli.cluster.project.services import Service
-from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.support.debug_log import suppress_and_log
 
 # How the files in a data directory begin, in every format (docs/internals/journal-format.md).
 _HEADERS = {"state": b"VSST", "promised": b"VSW"}

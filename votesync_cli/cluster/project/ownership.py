@@ -16,7 +16,6 @@ from typing import NamedTuple
 
 from node_runtime.file_system import identify_path, is_same_path
 from node_runtime.protocol.layout import MARKER_DIR, SHARED_DIR_NAME, STATE_DIR_NAME
-from votesync_cli.advice import format_command, get_project_flags, quote_word
 from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.journals import is_fresh
 from votesync_cli.cluster.project.loading import load_project
@@ -29,9 +28,10 @@ from votesync_cli.cluster.project.project_files import (
     write_file,
 )
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CheckFailed, EnvironmentFault, VotesyncError
-from votesync_cli.progress import print_warning
+from votesync_cli.output.advice import format_command, get_project_flags, quote_word
+from votesync_cli.output.progress import print_warning
+from votesync_cli.support.debug_log import suppress_and_log
 
 _FORMAT = 1
 

@@ -11,8 +11,8 @@ from typing import Any
 
 from node_runtime.file_system import is_same_path
 from node_runtime.state_paths import StatePaths
-from votesync_cli.advice import quote_word
-from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.output.advice import quote_word
+from votesync_cli.support.debug_log import suppress_and_log
 
 
 def encode_path(path: str | os.PathLike[str]) -> str:

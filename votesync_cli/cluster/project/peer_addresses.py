@@ -6,7 +6,7 @@ from node_runtime.errors import ConfigError
 from node_runtime.protocol.config import Address, format_peers, parse_peers
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import PEER_PORT, node_service_name
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.support.debug_log import log_suppressed_error
 
 
 def list_peer_addresses(project: ComposeProject) -> dict[int, Address]:

@@ -16,12 +16,12 @@ from node_runtime.file_system import find_relative_path, ignore_refusal, remove_
 from node_runtime.permissions import PRIVATE_DIRECTORY, PRIVATE_FILE, limit_permissions, make_private
 from node_runtime.protocol.layout import STATE_DIR_NAME
 from node_runtime.standalone import PROJECT_DIR, find_owner
-from votesync_cli import system
 from votesync_cli.cluster.project.needed_calls import explain_refusal
 from votesync_cli.cluster.project.services import Service
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.programs import command_output
+from votesync_cli.support import system
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.support.programs import command_output
 
 HISTORY_DIR = "history"
 OWNER_FILE = ".votesync-owner"

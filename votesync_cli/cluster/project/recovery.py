@@ -11,8 +11,8 @@ from typing import Any
 from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject, Service
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.result import plural
+from votesync_cli.support.debug_log import suppress_and_log
 
 RECOVERIES_FILE = "recoveries.json"  # beside the histories, so that it is recorded with a run and moved aside with the file
 

@@ -19,8 +19,6 @@ from node_runtime.file_system import file_size, find_relative_path, ignore_refus
 from node_runtime.permissions import limit_permissions
 from node_runtime.protocol.layout import ARRIVALS_FILE
 from node_runtime.state_paths import name_old_directory
-from votesync_cli import system
-from votesync_cli.advice import quote_word
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.compose.hand_written import list_common_data_dirs
 from votesync_cli.cluster.project.emptying import copy_and_empty, refill_file
@@ -40,9 +38,11 @@ from votesync_cli.cluster.project.project_files import (
 from votesync_cli.cluster.project.recovery import RECOVERIES_FILE, RecoveryDir, is_installation_begun
 from votesync_cli.cluster.project.scripts import list_named_scripts
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CheckFailed, EnvironmentFault
-from votesync_cli.progress import is_showing_steps, print_note, print_progress
+from votesync_cli.output.advice import quote_word
+from votesync_cli.output.progress import is_showing_steps, print_note, print_progress
+from votesync_cli.support import system
+from votesync_cli.support.debug_log import suppress_and_log
 
 Move = tuple[Path, Path]  # a source and its target
 _NODE_FILE_STEMS = {"state", "promised", "journal", "lock", "faults", "votes", "admin"}  # in a data directory

@@ -16,8 +16,8 @@ from node_runtime.errors import ConfigError
 from node_runtime.protocol.config import Address, NodeConfig, TlsFiles, Tunables, format_links, format_peers, format_variable
 from node_runtime.protocol.layout import MARKER_DIR
 from node_runtime.protocol.messages import MAX_NODES
-from votesync_cli.advice import format_command, quote_word
 from votesync_cli.errors import UsageError, check_range
+from votesync_cli.output.advice import format_command, quote_word
 
 CLIENT_PORT = 5000
 PEER_PORT = 6000

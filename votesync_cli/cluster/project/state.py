@@ -11,10 +11,10 @@ from dataclasses import dataclass
 from enum import Enum, IntEnum
 from typing import NamedTuple
 
-from votesync_cli.advice import format_command, quote_word
 from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault
-from votesync_cli.majority import is_majority
+from votesync_cli.output.advice import format_command, quote_word
+from votesync_cli.support.majority import is_majority
 
 
 class Intent(IntEnum):

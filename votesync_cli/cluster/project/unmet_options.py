@@ -7,7 +7,7 @@ from collections.abc import Callable, Hashable, Iterable
 from node_runtime.protocol.config import TUNABLES, format_variable, read_tunable
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import CLIENT_VARIABLES, OPTIONS
-from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.support.debug_log import suppress_and_log
 
 _Reader = Callable[[ComposeProject], Iterable[Hashable]]
 

@@ -11,7 +11,6 @@ import shutil
 from pathlib import Path
 
 from node_runtime.protocol.layout import STATE_NAME
-from votesync_cli import system
 from votesync_cli.cluster.project import journals, removal
 from votesync_cli.cluster.project.project_files import (
     chown_to_invoking_user,
@@ -23,7 +22,8 @@ from votesync_cli.cluster.project.project_files import (
 )
 from votesync_cli.cluster.project.recovery import RecoveryDir
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.support import system
+from votesync_cli.support.debug_log import log_suppressed_error
 
 VOTER_FILES = ("promised", STATE_NAME)  # in the order of writing: a node can start as soon as the state file exists
 

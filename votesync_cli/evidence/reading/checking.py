@@ -19,7 +19,6 @@ from votesync_cli.cluster.deploy.failures import has_ended, has_finished
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
 from votesync_cli.cluster.project.recovery import read_restored_size, recovery_notes
 from votesync_cli.cluster.project.services import JOURNAL_DIR
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.earlier_runs import read_vote_logs
 from votesync_cli.evidence.reading.earlier_starts import find_last_start
@@ -30,6 +29,7 @@ from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs
 from votesync_cli.result import plural
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.unanswered_message import UnansweredMessage
 from votesync_cli.verify.check import Evidence, check, check_missing
 from votesync_cli.verify.client_starts import ClientStart, ClientStarts

@@ -27,9 +27,9 @@ from votesync_cli.evidence.votelog.custom_run import CustomRun
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.node_output import NodeOutput
 from votesync_cli.evidence.votelog.recording import Recording, add_histories, list_commanded_downtimes
-from votesync_cli.jsonlines import parse_json_lines
 from votesync_cli.sections.markers import is_section_marker
 from votesync_cli.sections.reader import read_sections
+from votesync_cli.support.jsonlines import parse_json_lines
 
 MAX_MESSAGES = 50_000
 MAX_PRINTED = 20_000

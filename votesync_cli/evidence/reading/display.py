@@ -16,7 +16,6 @@ from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.cluster.engines.base import Engine, LogLine
 from votesync_cli.cluster.engines.log_files import read_logs
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import Inconclusive, VotesyncError
 from votesync_cli.evidence.reading.earlier_runs import list_own_logs
 from votesync_cli.evidence.reading.evidence import RunEvidence, name_runs
@@ -37,8 +36,9 @@ from votesync_cli.evidence.votelog.recording import (
     parse_chaos_actions,
     parse_manual_actions,
 )
-from votesync_cli.jsonlines import pick_attributes
-from votesync_cli.progress import print_progress
+from votesync_cli.output.progress import print_progress
+from votesync_cli.support.debug_log import suppress_and_log
+from votesync_cli.support.jsonlines import pick_attributes
 
 T = TypeVar("T")
 _MAX_PART_LINES = 100_000  # all lines of a part are decoded, so the index of the whole logs is faster than a longer one

@@ -10,7 +10,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
-from votesync_cli.advice import format_command_line, quote_word
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.cluster.project.services import BUILT_IN, ComposeProject, NodeKind
@@ -22,6 +21,7 @@ from votesync_cli.evidence.runs.activity import measure_quiet_seconds
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, read_file_lines, read_file_texts
 from votesync_cli.evidence.runs.verdicts import Row, RunVerdict, read_verdict
+from votesync_cli.output.advice import format_command_line, quote_word
 from votesync_cli.result import shorten_path
 
 ROUND_END_WAIT_SECONDS = 2.0  # for a round to be fully written and logged; longer than an election

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.support.debug_log import log_suppressed_error
 
 COMPARED_BYTES = 1024  # more than a separator, with which every version of a file may end
 

@@ -9,8 +9,8 @@ from pathlib import Path
 
 from node_runtime.file_system import file_size
 from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.evidence.reading.file_cursor import FileCursor
+from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.verify.quoting import printable_text
 from votesync_cli.verify.reader import BlockBatch, read_blocks
 

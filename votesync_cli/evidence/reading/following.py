@@ -13,10 +13,10 @@ from typing import Self
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, LineFilter, LogLine, ServiceState
 from votesync_cli.cluster.engines.context import read_project
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.votelog.cluster_state import ProcessState
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 MAX_QUEUED_LINES = 20_000  # lines read and not yet decoded
 VIEWER_NICENESS = 5  # by how much a viewer lowers its priority

@@ -13,7 +13,7 @@ from operator import attrgetter
 
 from node_runtime.protocol.link_records import RECORD_START, describe_printed_line
 from votesync_cli.cluster.engines.base import LogLine
-from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.support.jsonlines import parse_json_object
 
 RECORD_DELAY_S = 1.0  # a line whose record has not come after this time has none
 

@@ -11,8 +11,6 @@ from typing import NamedTuple
 from node_runtime.file_system import file_size
 from node_runtime.protocol.layout import SHARED_DIR_NAME
 from node_runtime.state_paths import StatePaths
-from votesync_cli import system
-from votesync_cli.advice import format_command, format_command_line, format_compose_command, quote_word
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import compose_sources, load_selected_project, open_engine
@@ -28,7 +26,6 @@ from votesync_cli.cluster.project.node_source import PACKAGE
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.same_entry import is_same_entry
 from votesync_cli.cluster.project.services import OUTPUT_FILE, OUTPUT_VARIABLE, ComposeProject
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, Inconclusive, UsageError, VotesyncError
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.evidence import EvidenceSource, RunEvidence, StandaloneFile
@@ -37,7 +34,10 @@ from votesync_cli.evidence.reading.finders import find_project_evidence, find_re
 from votesync_cli.evidence.reading.missing_file import describe_rollback
 from votesync_cli.evidence.runs import store
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import print_note, print_progress
+from votesync_cli.output.advice import format_command, format_command_line, format_compose_command, quote_word
+from votesync_cli.output.progress import print_note, print_progress
+from votesync_cli.support import system
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 
 def find_evidence_source(

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from votesync_cli.advice import format_command, quote_word
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.recovery import current_generation, read_recoveries
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.logs import ClusterLogs
+from votesync_cli.output.advice import format_command, quote_word
 from votesync_cli.result import shorten_path
 
 _BEFORE_RECOVERY = "The vote logs from before the recovery are not used, since terms and rounds are counted again after it."

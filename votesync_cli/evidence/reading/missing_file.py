@@ -9,14 +9,14 @@ from pathlib import Path
 
 from node_runtime.file_system import file_size
 from node_runtime.protocol.layout import SHARED_DIR_NAME
-from votesync_cli.advice import format_command, format_command_line, quote_word
 from votesync_cli.cluster.project.declared_file import advise_on_shell_value
 from votesync_cli.cluster.project.file_advice import advise_on_declaring, advise_on_naming, list_shared_files
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, ComposeProject, describe_other_services
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.evidence.runs import store
+from votesync_cli.output.advice import format_command, format_command_line, quote_word
 from votesync_cli.result import shorten_path
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 _BLOCK = re.compile(rb"Container \d+ ?\r?\nMensagem:")
 _SEARCHED_BYTES = 4096

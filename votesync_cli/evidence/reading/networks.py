@@ -8,9 +8,9 @@ from collections.abc import Sequence
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.open_ports import OpenPorts
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.connections import ServiceNetwork
+from votesync_cli.support.debug_log import suppress_and_log
 
 SAMPLE_SECONDS = 2.2  # between the readings; programs often sleep for one or two seconds before they try again
 

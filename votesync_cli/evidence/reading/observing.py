@@ -17,7 +17,6 @@ from votesync_cli.cluster.deploy.failures import Failure, find_failures, has_cra
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.evidence import NO_OVERRIDES, RunEvidence
 from votesync_cli.evidence.reading.file_growth import FileGrowth
@@ -37,8 +36,9 @@ from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import read_file_lines
 from votesync_cli.evidence.runs.starts import Start
 from votesync_cli.evidence.runs.verdicts import OUTDATED, RunVerdict, update_verdict
-from votesync_cli.jsonlines import parse_json_lines, pick_attributes
-from votesync_cli.printed_errors import escape_for_terminal, find_main_error
+from votesync_cli.support.debug_log import suppress_and_log
+from votesync_cli.support.jsonlines import parse_json_lines, pick_attributes
+from votesync_cli.support.printed_errors import escape_for_terminal, find_main_error
 from votesync_cli.unanswered_message import UnansweredMessage
 from votesync_cli.verify.questions import describe_unfinished_work
 from votesync_cli.verify.run_facts import IdleNode

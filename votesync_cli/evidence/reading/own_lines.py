@@ -9,8 +9,8 @@ from typing import NamedTuple
 
 from node_runtime.file_system import file_size
 from node_runtime.protocol.block_parser import BODY_START, find_blocks
-from votesync_cli.escapes import escape_text
 from votesync_cli.evidence.reading.file_cursor import FileCursor
+from votesync_cli.output.escapes import escape_text
 from votesync_cli.result import plural
 
 MAX_PAGE_LINES = 200  # the last lines, which the page and the report show

@@ -8,9 +8,9 @@ from pathlib import Path
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.evidence.votelog.blocks import Block, parse_file_rounds
 from votesync_cli.evidence.votelog.rounds import RoundView
+from votesync_cli.support.debug_log import log_suppressed_error
 
 MAX_BYTES = 256 * 1024  # of one round; enough for its first messages, even if each has the maximum length
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from itertools import chain
 
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.selection import REMOTE_ENGINES
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.earlier_runs import has_written, list_own_logs
 from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, group_by_node
 from votesync_cli.evidence.runs.store import Run
+from votesync_cli.output.advice import format_command
 from votesync_cli.sections.markers import has_marker_word
 from votesync_cli.sections.reader import PrintedSections, describe_nested_sections, explain_unusable_sections, read_sections
 

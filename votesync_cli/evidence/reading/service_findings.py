@@ -10,7 +10,7 @@ from votesync_cli.cluster.deploy.failures import Failure, group_failures, has_cr
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.project.services import NodeKind
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.printed_errors import escape_for_terminal
+from votesync_cli.support.printed_errors import escape_for_terminal
 from votesync_cli.verify.finding import Code, Findings, on_run
 from votesync_cli.verify.quoting import join_names
 from votesync_cli.verify.stored_facts import ChaosFacts

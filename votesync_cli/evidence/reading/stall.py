@@ -15,7 +15,6 @@ from operator import attrgetter
 from pathlib import Path
 from typing import NamedTuple
 
-from votesync_cli.advice import advise_fresh_start, format_command
 from votesync_cli.cluster.deploy.failures import (
     SIGNAL_EXIT_CODES,
     Failure,
@@ -42,8 +41,9 @@ from votesync_cli.evidence.reading.missing_file import advise_on_writing, has_no
 from votesync_cli.evidence.reading.networks import read_networks
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.text import format_duration
-from votesync_cli.printed_errors import escape_for_terminal
+from votesync_cli.output.advice import advise_fresh_start, format_command
 from votesync_cli.result import PagePart, Quote, join_parts, plural
+from votesync_cli.support.printed_errors import escape_for_terminal
 from votesync_cli.unanswered_message import UnansweredMessage
 
 MAX_SESSIONS = 5  # further ones are only counted

@@ -13,7 +13,6 @@ from votesync_cli.cluster.engines.node_status import look_at_nodes
 from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.cluster_advice import explain_missing_majority
 from votesync_cli.evidence.reading.open_messages import find_open_messages
@@ -29,6 +28,7 @@ from votesync_cli.evidence.reading.stall import (
 )
 from votesync_cli.evidence.runs.activity import measure_quiet_seconds
 from votesync_cli.result import PagePart, join_parts
+from votesync_cli.support.debug_log import suppress_and_log
 
 _MAX_PATIENCE = 60.0  # seconds
 

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.support.debug_log import suppress_and_log
 
 
 class Activity(NamedTuple):

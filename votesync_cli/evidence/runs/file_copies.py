@@ -14,7 +14,6 @@ from functools import partial
 from pathlib import Path
 
 from node_runtime.file_system import file_size
-from votesync_cli import system
 from votesync_cli.cluster.engines.polling import wait_until
 from votesync_cli.cluster.project.file_set import (
     advise_on_putting_back,
@@ -34,10 +33,11 @@ from votesync_cli.cluster.project.project_files import (
     translate_os_errors,
 )
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.evidence.runs import store
-from votesync_cli.progress import print_note, print_warning
+from votesync_cli.output.progress import print_note, print_warning
+from votesync_cli.support import system
+from votesync_cli.support.debug_log import suppress_and_log
 
 _CLOSE_WAIT_S = 0.5  # for the nodes to close the file; some never do
 _CONTENT_WAIT_S = 3.0  # the same while the file is empty, as it is within a rewrite

@@ -17,14 +17,11 @@ from typing import BinaryIO
 
 from node_runtime.file_system import file_size, ignore_refusal
 from node_runtime.protocol.block_parser import BLOCK_START, ROUND_END
-from votesync_cli import system
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project import project_files, recovery
 from votesync_cli.cluster.project.file_set import NoRoom
 from votesync_cli.cluster.project.node_kinds import PRINTED_FILE
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.activity import Activity
@@ -33,6 +30,9 @@ from votesync_cli.evidence.runs.printed import read_printed_records
 from votesync_cli.evidence.runs.recorded_services import add_services, recorded_log_path
 from votesync_cli.evidence.runs.store import Run
 from votesync_cli.evidence.votelog.blocks import LineCounter
+from votesync_cli.output.advice import format_command
+from votesync_cli.support import system
+from votesync_cli.support.debug_log import suppress_and_log
 
 MAX_RUN_BYTES = 1024 * 1024 * 1024
 MAX_GATHER_SECONDS = 15.0  # so that `down` is not delayed

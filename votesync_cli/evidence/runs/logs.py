@@ -15,12 +15,12 @@ from votesync_cli.cluster.engines.kept_logs import list_kept_logs, read_log_file
 from votesync_cli.cluster.engines.log_files import lines_from_chunks, read_last_lines, read_logs
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import parse_node_service_name
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.events import LogReader, Start
 from votesync_cli.evidence.votelog.sampling import find_start_of_last_rounds
-from votesync_cli.jsonlines import MAX_LINE_BYTES, read_limited_lines
+from votesync_cli.support.debug_log import log_suppressed_error
+from votesync_cli.support.jsonlines import MAX_LINE_BYTES, read_limited_lines
 
 _TEXT_BYTES = 256 * 1024
 

@@ -19,12 +19,12 @@ from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 from node_runtime.permissions import PRIVATE_FILE
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user
 from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.sharing import unshare_files
-from votesync_cli.system import sync_path
+from votesync_cli.output.advice import format_command
+from votesync_cli.support.system import sync_path
 
 MAX_FILES = 10_000
 MAX_ARCHIVE_BYTES = 16 * 1024**3  # unpacked

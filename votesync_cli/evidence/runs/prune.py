@@ -12,9 +12,9 @@ from datetime import datetime, timedelta
 from pathlib import Path
 
 from node_runtime.file_system import remove_tree
-from votesync_cli.durations import parse_duration
 from votesync_cli.errors import EnvironmentFault, UsageError
 from votesync_cli.evidence.runs import store
+from votesync_cli.support.durations import parse_duration
 
 _REMOVING_PREFIX = ".removing-"
 _MAX_AGE_SECONDS = timedelta(weeks=1_000_000).total_seconds()

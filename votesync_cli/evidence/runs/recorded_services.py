@@ -14,8 +14,8 @@ from votesync_cli.cluster.project.services import BUILT_IN, NodeKind
 from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.logs import read_file_lines
-from votesync_cli.jsonlines import pick_attributes
-from votesync_cli.printed_errors import LAST_LINES
+from votesync_cli.support.jsonlines import pick_attributes
+from votesync_cli.support.printed_errors import LAST_LINES
 
 
 def add_services(run: store.Run, services: Iterable[ServiceState]) -> store.Run:

@@ -31,7 +31,6 @@ from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.file_set import NoRoom
 from votesync_cli.cluster.project.recovery import current_generation
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.activity import Activity, observe_activity
@@ -41,9 +40,10 @@ from votesync_cli.evidence.runs.recorded_services import add_services, recorded_
 from votesync_cli.evidence.runs.results import size_notice
 from votesync_cli.evidence.runs.sharing import share_files
 from votesync_cli.evidence.runs.starts import Start
-from votesync_cli.progress import print_note
-from votesync_cli.system import sync_path
-from votesync_cli.version import full_version
+from votesync_cli.output.progress import print_note
+from votesync_cli.support.debug_log import suppress_and_log
+from votesync_cli.support.system import sync_path
+from votesync_cli.support.version import full_version
 
 LOCK_WAIT = 5.0  # seconds to wait for another program that gathers the same run
 

@@ -8,15 +8,15 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime.file_system import file_size
-from votesync_cli.advice import format_command, format_command_line
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.project.services import OUTPUT_FILE
-from votesync_cli.escapes import escape_text
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.prune import PruneCandidate
 from votesync_cli.evidence.runs.recorded_services import list_recorded_services
 from votesync_cli.evidence.runs.store import Run
 from votesync_cli.evidence.runs.verdicts import RunVerdict, read_verdict
+from votesync_cli.output.advice import format_command, format_command_line
+from votesync_cli.output.escapes import escape_text
 from votesync_cli.result import CommandResult, PagePart, Table, format_size
 from votesync_cli.verify.decision import Conclusion
 from votesync_cli.verify.finding import FAILURES

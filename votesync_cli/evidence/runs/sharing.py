@@ -12,11 +12,11 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from votesync_cli import system
 from votesync_cli.cluster.project.project_files import file_starts_with, replace_atomically
 from votesync_cli.cluster.project.services import OUTPUT_FILE
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.evidence.runs import store
+from votesync_cli.support import system
+from votesync_cli.support.debug_log import log_suppressed_error
 
 MIN_BYTES = 1024 * 1024  # smaller files are not worth it, so the runs of a class stay plain directories
 _CHUNK_BYTES = 1024 * 1024

@@ -21,17 +21,17 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 from node_runtime import platform
-from votesync_cli import system
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_starts_with, make_directory, write_file
 from votesync_cli.cluster.project.recovery import current_generation
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import UsageError, VotesyncError, check_format
 from votesync_cli.evidence.runs.starts import Start
 from votesync_cli.evidence.runs.upgrade import upgrade_record
-from votesync_cli.jsonlines import parse_json_object
-from votesync_cli.progress import print_note
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_note
+from votesync_cli.support import system
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.support.jsonlines import parse_json_object
 
 LATEST = "latest"
 RUN_FILE = "run.json"

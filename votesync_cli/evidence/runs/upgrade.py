@@ -13,8 +13,8 @@ from typing import Any
 
 from votesync_cli.cluster.project.node_kinds import infer_kind_from_files
 from votesync_cli.cluster.project.spec import node_service_name, parse_node_service_name
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.evidence.runs.starts import Start
+from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.verify.decision import Answer, decide, read_answers
 from votesync_cli.verify.finding import Code, Finding, Question, Reply
 

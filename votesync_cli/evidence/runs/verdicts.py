@@ -14,11 +14,11 @@ from node_runtime.file_system import file_size
 from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState
 from votesync_cli.cluster.project.path_text import remove_directories
 from votesync_cli.cluster.project.project_files import hold_lock, write_file
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.starts import Start
 from votesync_cli.evidence.runs.upgrade import upgrade_record
-from votesync_cli.jsonlines import pick_attributes
+from votesync_cli.support.debug_log import suppress_and_log
+from votesync_cli.support.jsonlines import pick_attributes
 from votesync_cli.verify.decision import Conclusion, read_conclusion
 from votesync_cli.verify.finding import Code
 from votesync_cli.verify.stored_facts import StoredFacts

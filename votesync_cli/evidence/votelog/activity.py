@@ -10,7 +10,7 @@ from node_runtime.protocol.link_records import RECORD_START
 from votesync_cli.cluster.project.spec import parse_node_service_name
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.text import format_duration
-from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.support.jsonlines import parse_json_object
 
 MAX_LABEL = 20  # characters
 MAX_HTTP_LABEL = 28

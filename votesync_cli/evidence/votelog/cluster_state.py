@@ -17,7 +17,7 @@ from votesync_cli.evidence.votelog.active_faults import ActiveFault, ActiveFault
 from votesync_cli.evidence.votelog.downtimes import LostNodes
 from votesync_cli.evidence.votelog.events import Event
 from votesync_cli.evidence.votelog.text import PRE_CANDIDATE
-from votesync_cli.majority import count_majority, includes_majority
+from votesync_cli.support.majority import count_majority, includes_majority
 
 ProcessState = Literal["running", "paused", "down", "unknown"]
 Terms = tuple[tuple[int, int], ...]  # (first round, term) for the newest terms of a log

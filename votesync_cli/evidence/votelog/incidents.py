@@ -18,7 +18,7 @@ from votesync_cli.evidence.votelog.events import Leader, Start
 from votesync_cli.evidence.votelog.fault_history import FaultHistory, FaultPeriod
 from votesync_cli.evidence.votelog.recording import ChaosFault, ManualAction, Recording
 from votesync_cli.evidence.votelog.vote_stats import CONNECTION_LOST, LeadershipPeriod
-from votesync_cli.majority import includes_majority
+from votesync_cli.support.majority import includes_majority
 
 SAME_COMMAND_US = 1_500_000  # nodes that go down and come back within this time of each other are one incident
 COMMAND_DELAY_US = 200_000  # the effect of a command and its recorded time may be this far apart

@@ -8,9 +8,9 @@ from dataclasses import dataclass, replace
 
 from node_runtime.protocol import votelog
 from votesync_cli.cluster.project.node_names import NUMBERED
-from votesync_cli.printed_errors import LAST_LINES, TRACEBACK, PrintedError, find_error
-from votesync_cli.printed_errors import escape_for_terminal as escape_for_terminal
 from votesync_cli.sections.markers import is_section_marker
+from votesync_cli.support.printed_errors import LAST_LINES, TRACEBACK, PrintedError, find_error
+from votesync_cli.support.printed_errors import escape_for_terminal as escape_for_terminal
 
 # Empty lines, and what Python's servers print for each request and around a traceback.
 _ROUTINE_LINE = re.compile(r'^(?:\s*|-{40})$|^Exception (?:in thread|occurred during)|^During handling| HTTP/1\.[01]" \d{3}')

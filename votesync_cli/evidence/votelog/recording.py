@@ -21,7 +21,7 @@ from votesync_cli.evidence.votelog.custom_run import CustomRun
 from votesync_cli.evidence.votelog.downtimes import FOREVER, Downtime
 from votesync_cli.evidence.votelog.events import Ballot, Event, LogReader, Members, RoundEvent, Start
 from votesync_cli.evidence.votelog.rounds import RoundTrace, RoundView, assemble_rounds
-from votesync_cli.jsonlines import parse_json_lines
+from votesync_cli.support.jsonlines import parse_json_lines
 
 MAX_CLOCK_DRIFT_US = 2_000_000  # microseconds by which wall and monotonic clocks of one boot may drift apart
 _CHAOS_COMMANDS = {"kill": "kill", "stop": "stop", "pause": "pause", "client": "kill"}  # for the faults that stop a process

@@ -35,7 +35,7 @@ from votesync_cli.evidence.votelog.events import (
     Vote,
     Written,
 )
-from votesync_cli.jsonlines import pick_attributes
+from votesync_cli.support.jsonlines import pick_attributes
 
 LATE_VOTE_SECONDS = 1.0  # a vote up to this long after the end of a round counts as late; after that, the node was down
 MAX_ROUNDS_PER_VOTE = 65_536  # rounds that a single vote can cover

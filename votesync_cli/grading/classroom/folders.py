@@ -15,10 +15,10 @@ from itertools import accumulate
 from pathlib import Path
 
 from node_runtime.protocol.layout import STATE_DIR_NAME
-from votesync_cli.debug_log import suppress_and_log
-from votesync_cli.escapes import escape_text
 from votesync_cli.grading.classroom.tar_check import check_tar
-from votesync_cli.progress import print_warning
+from votesync_cli.output.escapes import escape_text
+from votesync_cli.output.progress import print_warning
+from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.verify.quoting import join_names
 
 MAX_UNPACKED_BYTES = 1 << 30

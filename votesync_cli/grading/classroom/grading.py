@@ -12,13 +12,13 @@ from threading import Event
 from typing import Any
 
 from node_runtime.file_system import is_same_path
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import Interrupted, UsageError, VotesyncError
-from votesync_cli.escapes import escape_codes, escape_text
 from votesync_cli.grading.classroom.folders import is_empty_folder, name_student
 from votesync_cli.grading.classroom.resumption import GradedStudents
 from votesync_cli.grading.classroom.table import ClassTable
-from votesync_cli.progress import print_progress, redirect_warnings
+from votesync_cli.output.escapes import escape_codes, escape_text
+from votesync_cli.output.progress import print_progress, redirect_warnings
+from votesync_cli.support.debug_log import log_suppressed_error
 
 NOT_GRADED = "not graded"
 _EARLIER_RESULT = "This is an earlier result. The latest attempt was not graded:"

@@ -15,7 +15,6 @@ from itertools import product
 from pathlib import Path
 
 from node_runtime import platform
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.grading.classroom.folders import (
     NotGraded,
     UnreadableArchive,
@@ -26,6 +25,7 @@ from votesync_cli.grading.classroom.folders import (
     prepare_copy,
 )
 from votesync_cli.lab.work_dirs import link_surroundings
+from votesync_cli.support.debug_log import log_suppressed_error
 
 # A command with one of these tools needs the file that the tool reads.
 _BUILD_FILES = {

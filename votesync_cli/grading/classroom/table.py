@@ -11,7 +11,7 @@ from typing import Any
 
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.errors import UsageError
-from votesync_cli.escapes import escape_codes, escape_text
+from votesync_cli.output.escapes import escape_codes, escape_text
 
 _ADVICE = "Save it as CSV in UTF-8, with the names of the columns in its first line, or move it away."
 

@@ -13,7 +13,6 @@ import typer
 from votesync_cli.cluster.project.compose.file import template_file
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import check_known, output_option
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import TimedOut, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.grading.compare import page
@@ -25,7 +24,8 @@ from votesync_cli.grading.grade.play import play_scenario
 from votesync_cli.grading.grade.scenarios import SCENARIOS
 from votesync_cli.grading.grade.setup import GradeSetup
 from votesync_cli.lab.capacity import measure_capacity
-from votesync_cli.progress import print_progress
+from votesync_cli.output.progress import print_progress
+from votesync_cli.support.debug_log import log_suppressed_error
 from votesync_cli.views.timeline.building import save_page
 
 _PARALLEL_CLUSTERS = 6

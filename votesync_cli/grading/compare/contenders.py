@@ -9,8 +9,8 @@ import shlex
 from collections.abc import Sequence
 from pathlib import Path
 
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.grading.compare.results import Contender
+from votesync_cli.support.debug_log import log_suppressed_error
 
 BUILTIN_NODE = Contender("votesync", None, "4 N a round")
 _THEORY = re.compile(r"^Messages for an entry: ([^,.;\n]+)", re.MULTILINE)

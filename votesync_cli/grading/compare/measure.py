@@ -6,13 +6,13 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from node_runtime.protocol.block_parser import BODY_START
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.polling import poll_for, wait_until
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.grading.compare.results import Contender, Cost
 from votesync_cli.grading.grade.reader import FileWatcher
 from votesync_cli.lab.testbed import TemporaryCluster
+from votesync_cli.output.advice import format_command
 from votesync_cli.verify.history import read_histories
 from votesync_cli.views.report.clients import read_overtaking, summarize_clients
 from votesync_cli.views.stats import compute_distribution, jain_index

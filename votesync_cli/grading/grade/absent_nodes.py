@@ -26,7 +26,7 @@ from votesync_cli.grading.grade.setup import GradeSetup
 from votesync_cli.grading.grade.trial_cluster import TrialCluster
 from votesync_cli.grading.grade.waiting import Waiter
 from votesync_cli.lab.capacity import measure_capacity
-from votesync_cli.progress import print_progress
+from votesync_cli.output.progress import print_progress
 
 
 def check_consensus(card: ScoreCard) -> ScoreCard:

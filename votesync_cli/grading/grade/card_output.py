@@ -7,13 +7,13 @@ from dataclasses import dataclass, replace
 from typing import Any
 from xml.etree import ElementTree as Xml
 
-from votesync_cli.advice import format_command_line, quote_word
 from votesync_cli.grading.grade.card import CONTRACT, CardRow, ScenarioResult, ScoreCard, build_row
 from votesync_cli.grading.grade.failure_report import FailureReport, omit_shown_faults
 from votesync_cli.grading.grade.judge import Grade
 from votesync_cli.grading.grade.promises import PROMISES, REPORT_ORDER
 from votesync_cli.grading.grade.scenarios import SCENARIOS
 from votesync_cli.grading.grade.setup import DEFAULT_NODES, DEFAULT_TIMEOUT, GradeSetup
+from votesync_cli.output.advice import format_command_line, quote_word
 from votesync_cli.result import FileContent, PagePart, Quote, Table, plural
 from votesync_cli.verify.quoting import join_names as list_of
 

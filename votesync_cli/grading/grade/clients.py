@@ -17,13 +17,13 @@ from node_runtime.protocol.blocks import native_body
 from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP, split_reply, text_request
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.grading.grade.connection import TICK, NodeConnection
 from votesync_cli.grading.grade.contract_rules import asks_for_retry, is_acknowledgement, last_seq_of
 from votesync_cli.grading.grade.reader import FileWatcher
 from votesync_cli.grading.grade.trial import Reply, TrialMessage, WrongLastSeq
-from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.support.debug_log import log_suppressed_error
+from votesync_cli.support.jsonlines import parse_json_object
 
 RETRY_DELAY = 0.02  # seconds before a client retries after an immediate failure
 SLEEP_DELAY = 0.05  # seconds that it waits after `sleep`

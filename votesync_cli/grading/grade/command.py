@@ -14,7 +14,6 @@ from typing import Annotated, Literal, NamedTuple
 
 import typer
 
-from votesync_cli.advice import format_command, quote_word
 from votesync_cli.cluster.engines.context import compose_sources
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.spec import MAX_CUSTOM_NODES
@@ -35,8 +34,9 @@ from votesync_cli.grading.grade.run_store import RunStore
 from votesync_cli.grading.grade.scenarios import SCENARIOS, select_scenarios
 from votesync_cli.grading.grade.setup import DEFAULT_NODES, DEFAULT_TIMEOUT, GradeSetup
 from votesync_cli.lab.capacity import measure_capacity
-from votesync_cli.progress import print_progress
-from votesync_cli.system import treat_termination_as_interrupt
+from votesync_cli.output.advice import format_command, quote_word
+from votesync_cli.output.progress import print_progress
+from votesync_cli.support.system import treat_termination_as_interrupt
 
 MIN_NODES = 3  # fewer have no minority that may fail
 MAX_REPEAT = 1000

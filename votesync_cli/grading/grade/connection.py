@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from node_runtime import platform
 from node_runtime.protocol.config import Address
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 TICK = 0.05  # seconds; how often a waiting client checks its deadline
 SEND_TIMEOUT = 2.0  # seconds to connect or to send

@@ -15,7 +15,6 @@ from node_runtime.protocol.block_parser import BODY_START
 from node_runtime.protocol.blocks import SEPARATOR, native_body
 from node_runtime.protocol.client_lines import append_requests, hello_request
 from node_runtime.protocol.text_lines import COMMITTED, SLEEP, split_reply, text_request
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.grading.grade import contract_rules as rules
 from votesync_cli.grading.grade.connection import TICK, NodeConnection, split_line
 from votesync_cli.grading.grade.contract_rules import Breach, Exchange
@@ -26,8 +25,9 @@ from votesync_cli.grading.grade.stall import Stall
 from votesync_cli.grading.grade.trial import TrialMessage, WrongLastSeq
 from votesync_cli.grading.grade.trial_cluster import TrialCluster
 from votesync_cli.grading.grade.waiting import Deadline, Waiter, await_clients
-from votesync_cli.jsonlines import parse_json_object
-from votesync_cli.progress import print_progress
+from votesync_cli.output.progress import print_progress
+from votesync_cli.support.debug_log import log_suppressed_error
+from votesync_cli.support.jsonlines import parse_json_object
 
 STEP = 0.3  # seconds to wait for one node before looking at the others
 ERROR_GRACE = 1.0  # seconds to keep waiting after a node has exited or sent half an answer

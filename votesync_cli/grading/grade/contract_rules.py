@@ -23,7 +23,7 @@ from votesync_cli.grading.grade.failure_report import FailureReport, format_step
 from votesync_cli.grading.grade.promises import ANSWERED, NO_LOSS, ORDER
 from votesync_cli.grading.grade.stall import DEADLOCK_HINT, EARLY_ANSWER_HINT, Stall
 from votesync_cli.grading.grade.trial import TrialMessage, WrongLastSeq
-from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.support.jsonlines import parse_json_object
 
 SHOWN_LINES = 4  # of a file that lacks a message
 _SLOW_HINT = "If it only needs more time, use --timeout."

@@ -22,9 +22,9 @@ from votesync_cli.evidence.votelog.text import shorten_text
 from votesync_cli.grading.grade.promises import EXPECTED, PREFIX
 from votesync_cli.grading.grade.stall import Stall, TrialStep, list_last_messages
 from votesync_cli.grading.grade.trial import ReaderViolation, SeenWrite, Trial, TrialFault, TrialMessage
-from votesync_cli.jsonlines import parse_json_object
 from votesync_cli.result import plural
 from votesync_cli.sections.reader import CriticalSection, Overlap
+from votesync_cli.support.jsonlines import parse_json_object
 from votesync_cli.verify.verdict import Place
 
 TEXT_LENGTH = 40  # characters of a message that are shown

@@ -7,10 +7,10 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from node_runtime.client.history import now_mono
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.grading.grade.failure_report import describe_change
 from votesync_cli.grading.grade.promises import NO_LOSS
 from votesync_cli.grading.grade.trial import ReaderViolation, TrialMessage
+from votesync_cli.support.debug_log import suppress_and_log
 
 
 class FileWatcher:

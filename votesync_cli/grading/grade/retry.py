@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from votesync_cli.errors import CommandFailed, EnvironmentFault
-from votesync_cli.progress import print_progress
+from votesync_cli.output.progress import print_progress
 
 ATTEMPTS = 3
 

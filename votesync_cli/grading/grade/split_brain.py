@@ -11,7 +11,6 @@ import time
 from dataclasses import replace
 
 from node_runtime.client.history import now_mono
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.grading.grade.client_group import ClientGroup
 from votesync_cli.grading.grade.exclusion import SPLIT_DELAY
@@ -21,6 +20,7 @@ from votesync_cli.grading.grade.trial import SplitWriting
 from votesync_cli.grading.grade.trial_cluster import TrialCluster
 from votesync_cli.grading.grade.waiting import FAST_POLL, Waiter, create_stalling_waiter
 from votesync_cli.sections.reader import find_overlaps
+from votesync_cli.support.debug_log import suppress_and_log
 
 
 class SplitSearch:

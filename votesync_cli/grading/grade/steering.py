@@ -23,7 +23,7 @@ from votesync_cli.grading.grade.traffic import LEADER_MESSAGES, Link, Traffic, f
 from votesync_cli.grading.grade.trial_cluster import TrialCluster
 from votesync_cli.grading.grade.waiting import Waiter
 from votesync_cli.lab.testbed import LinksRequest
-from votesync_cli.majority import count_majority
+from votesync_cli.support.majority import count_majority
 
 LEADER_CHANGES = 5
 POLL = 0.05  # seconds between two looks at the traffic

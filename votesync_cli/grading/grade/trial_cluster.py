@@ -15,9 +15,7 @@ from typing import Any, NamedTuple
 
 from node_runtime.client.history import now_mono
 from node_runtime.protocol.block_parser import BODY_START, find_blocks
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.polling import poll_for, wait_until
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.evidence.votelog.activity import PrintedLine
 from votesync_cli.evidence.votelog.node_output import NodeOutput
@@ -27,10 +25,12 @@ from votesync_cli.grading.grade.traffic import Traffic
 from votesync_cli.grading.grade.trial import SeenWrite
 from votesync_cli.lab.capacity import measure_process_memory
 from votesync_cli.lab.testbed import NodeControl, TemporaryCluster
-from votesync_cli.printed_errors import excerpt_output
-from votesync_cli.progress import print_progress
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_progress
 from votesync_cli.sections.reader import PrintedSections, read_sections
-from votesync_cli.system import limit_file_size
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.support.printed_errors import excerpt_output
+from votesync_cli.support.system import limit_file_size
 
 LINKS_LIMIT = 60.0  # seconds for the service that holds the links to start
 TIME_WAIT_LIMIT = 75.0  # seconds; Linux keeps a closed connection for 60

@@ -21,7 +21,6 @@ from typing import IO, Any, cast, get_origin, get_type_hints
 from node_runtime import platform
 from node_runtime.file_system import ignore_refusal
 from node_runtime.state_paths import StatePaths
-from votesync_cli import system
 from votesync_cli.cluster.engines.selection import ENGINES
 from votesync_cli.cluster.project.project_files import (
     chown_to_invoking_user,
@@ -30,8 +29,9 @@ from votesync_cli.cluster.project.project_files import (
     translate_os_errors,
 )
 from votesync_cli.cluster.project.services import OUTPUT_FILE
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CheckFailed, UsageError, check_format
+from votesync_cli.support import system
+from votesync_cli.support.debug_log import suppress_and_log
 
 FORMAT = 1
 MANIFEST = "manifest.json"

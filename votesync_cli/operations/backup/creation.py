@@ -17,7 +17,6 @@ from node_runtime.recovery.export import ExportSink, LogExport, find_last_needed
 from node_runtime.recovery.old_file import OldFile
 from node_runtime.recovery.remote_storage import RemoteStorage
 from node_runtime.recovery.survivors import LOCAL_DISK, OldJournal, count_voters, inspect_live_journal, locate_journal
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.any_engine import restore_records
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, RemoteHosts
@@ -27,14 +26,15 @@ from votesync_cli.cluster.project.journals import find_outputs, is_fresh
 from votesync_cli.cluster.project.project_files import file_error
 from votesync_cli.cluster.project.recovery import current_generation
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CheckFailed, VotesyncError
 from votesync_cli.operations.backup import archive
 from votesync_cli.operations.backup.archive import Manifest, Spool
 from votesync_cli.operations.backup.percentage import show_percentage
 from votesync_cli.operations.backup.settings import find_setting_files
 from votesync_cli.operations.recovery.remains import find_data_dirs, read_node_config
-from votesync_cli.progress import print_warning
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_warning
+from votesync_cli.support.debug_log import suppress_and_log
 
 _ATTEMPTS = 3  # a node may replace or delete a file of its journal while that is read
 _MAX_LEFT_OUT = 1000  # names in the manifest, whose size is limited

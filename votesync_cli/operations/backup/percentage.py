@@ -7,8 +7,8 @@ import sys
 import threading
 from collections.abc import Callable, Iterator
 
-from votesync_cli.debug_log import suppress_and_log
-from votesync_cli.progress import TERMINAL_INTERVAL, is_progress_on_terminal
+from votesync_cli.output.progress import TERMINAL_INTERVAL, is_progress_on_terminal
+from votesync_cli.support.debug_log import suppress_and_log
 
 
 @contextlib.contextmanager

@@ -21,8 +21,6 @@ from node_runtime.protocol.layout import STATE_DIR_NAME
 from node_runtime.recovery.saved_file import SavedFile
 from node_runtime.recovery.survivors import LOCAL_DISK
 from node_runtime.state_paths import StatePaths, name_old_directory
-from votesync_cli import system
-from votesync_cli.advice import ProjectFlags, format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.any_engine import inspect_hosts
 from votesync_cli.cluster.engines.base import Engine
@@ -41,7 +39,6 @@ from votesync_cli.cluster.project.project_files import (
 )
 from votesync_cli.cluster.project.removal import delete_data
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.backup.archive import CHECKPOINT, MANIFEST, PROJECT, TEXT_BLOCKS, ArchiveReader, Manifest
@@ -51,8 +48,11 @@ from votesync_cli.operations.draft import ComposeDraft, draft_compose_file
 from votesync_cli.operations.recovery import phases
 from votesync_cli.operations.recovery.remains import read_remains
 from votesync_cli.operations.saving import save_draft
-from votesync_cli.progress import print_note, print_warning, redirect_steps
+from votesync_cli.output.advice import ProjectFlags, format_command
+from votesync_cli.output.progress import print_note, print_warning, redirect_steps
 from votesync_cli.result import format_size
+from votesync_cli.support import system
+from votesync_cli.support.debug_log import suppress_and_log
 
 _LOST_AND_FOUND = "lost+found"  # even an empty disk has this directory
 

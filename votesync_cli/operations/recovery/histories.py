@@ -14,8 +14,8 @@ from typing import Any
 
 from node_runtime.client.history import read_events
 from node_runtime.protocol.blocks import native_block
-from votesync_cli.debug_log import suppress_and_log
-from votesync_cli.jsonlines import read_limited_lines
+from votesync_cli.support.debug_log import suppress_and_log
+from votesync_cli.support.jsonlines import read_limited_lines
 
 LastSeq = Callable[[str], int]  # the number of a session's last message in the recovered log
 

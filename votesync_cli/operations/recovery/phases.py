@@ -22,8 +22,6 @@ from node_runtime.recovery.old_file import parse_messages
 from node_runtime.recovery.rebuild import NewNode, rebuild
 from node_runtime.recovery.salvage import Salvage
 from node_runtime.recovery.survivors import LOCAL_DISK
-from votesync_cli import system
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.any_engine import discard_remote_data
 from votesync_cli.cluster.engines.base import Engine
@@ -56,7 +54,9 @@ from votesync_cli.operations.recovery.remains import Remains, convert_recovery_e
 from votesync_cli.operations.remove import remove_cluster
 from votesync_cli.operations.saving import save_draft
 from votesync_cli.operations.survey import diagnose_project
-from votesync_cli.progress import print_progress
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_progress
+from votesync_cli.support import system
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,9 +28,9 @@ from votesync_cli.cluster.project.project_files import file_error
 from votesync_cli.cluster.project.recovery import current_generation
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import node_service_name, parse_node_service_name
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
-from votesync_cli.progress import print_progress
+from votesync_cli.output.progress import print_progress
+from votesync_cli.support.debug_log import suppress_and_log
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 
 from node_runtime.client.credentials import Access, AccessError, read_access
-from votesync_cli.advice import format_command
 from votesync_cli.errors import UsageError
+from votesync_cli.output.advice import format_command
 
 
 def load_access(file: Path) -> Access:

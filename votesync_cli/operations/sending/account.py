@@ -11,7 +11,7 @@ from pathlib import Path
 
 from node_runtime.client.session import Message
 from node_runtime.load.sender import LineBatch, SendJob
-from votesync_cli.advice import format_command, quote_word
+from votesync_cli.output.advice import format_command, quote_word
 from votesync_cli.result import plural
 
 

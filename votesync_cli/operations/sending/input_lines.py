@@ -11,11 +11,11 @@ from collections.abc import Iterator, Sequence
 
 from node_runtime import platform
 from node_runtime.load.lines import LineSplitter
-from votesync_cli import system
-from votesync_cli.decoding import KEEP_INVALID, name_encoding
 from votesync_cli.errors import UsageError
 from votesync_cli.operations.sending.stop_signals import StopRequest
-from votesync_cli.progress import print_progress
+from votesync_cli.output.progress import print_progress
+from votesync_cli.support import system
+from votesync_cli.support.decoding import KEEP_INVALID, name_encoding
 
 COLLECT_SECONDS = 0.02  # how long a line waits for further ones to be sent with
 # No more is read once a batch has this size, so that all that was read can be sent in the seconds after a signal.

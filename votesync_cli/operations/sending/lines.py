@@ -13,7 +13,6 @@ from typing import cast
 from node_runtime.errors import RECOVER_HINT
 from node_runtime.load.replies import Reply
 from node_runtime.load.sender import LineBatch, SendJob, new_session_name
-from votesync_cli.advice import add_project_flags, format_command_line
 from votesync_cli.cluster.engines.context import open_project
 from votesync_cli.errors import CommandFailed, Interrupted, UsageError, VotesyncError
 from votesync_cli.global_options import GlobalOptions
@@ -22,9 +21,10 @@ from votesync_cli.operations.sending.account import RepeatedOptions, SendAccount
 from votesync_cli.operations.sending.input_lines import ArgumentLines, InputLines
 from votesync_cli.operations.sending.routes import ProjectRoute, Route
 from votesync_cli.operations.sending.stop_signals import StopRequest
-from votesync_cli.progress import print_note, print_progress
+from votesync_cli.output.advice import add_project_flags, format_command_line
+from votesync_cli.output.progress import print_note, print_progress
+from votesync_cli.output.streams import has_dropped_output
 from votesync_cli.result import CommandResult, plural
-from votesync_cli.streams import has_dropped_output
 
 
 def send_text(global_options: GlobalOptions, text: str, node: str | None, *, failover: bool, timeout: float) -> Acknowledgement:

@@ -12,8 +12,8 @@ from functools import partial
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import CommandFailed
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
-from votesync_cli.printed_errors import find_error
-from votesync_cli.progress import print_warning
+from votesync_cli.output.progress import print_warning
+from votesync_cli.support.printed_errors import find_error
 
 _TEXT_HINT = "Let the project's clients send the messages."
 _RETRY_NOTE = (

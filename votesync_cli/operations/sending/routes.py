@@ -21,7 +21,6 @@ from node_runtime.client.sockets import TunnelAddress, run_query
 from node_runtime.errors import NodeError
 from node_runtime.load.replies import SendFailure
 from node_runtime.load.sender import LineBatch, Replies, Sender, SendJob
-from votesync_cli.advice import format_command
 from votesync_cli.chaos.fault_parser import ROLES
 from votesync_cli.chaos.inject import resolve_role
 from votesync_cli.cluster.engines.base import Engine, ServiceState, advise_on_idle_nodes
@@ -30,13 +29,14 @@ from votesync_cli.cluster.engines.context import last_lines, running_nodes
 from votesync_cli.cluster.engines.node_status import look_at_nodes, observe_nodes, wait_for_client_ports
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, make_directory
 from votesync_cli.cluster.project.services import ComposeProject, Service
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault, UsageError, VotesyncError
 from votesync_cli.evidence.cluster_advice import advise_on_obstacles
 from votesync_cli.operations.client_access import find_client_addresses, read_client_credentials
 from votesync_cli.operations.sending.access_file import load_access
 from votesync_cli.operations.sending.protocol_watch import ProtocolWatch, require_json_protocol
-from votesync_cli.progress import print_progress
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_progress
+from votesync_cli.support.debug_log import suppress_and_log
 
 _PROBE_SECONDS = 2.0
 _WATCHED_LINES = 200  # at the end of the log of a node whose protocol is not declared

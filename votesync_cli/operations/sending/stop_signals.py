@@ -13,10 +13,10 @@ import threading
 from collections.abc import Iterator
 from typing import Any
 
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
-from votesync_cli.progress import print_progress
-from votesync_cli.streams import abandon_output
+from votesync_cli.output.progress import print_progress
+from votesync_cli.output.streams import abandon_output
+from votesync_cli.support.debug_log import suppress_and_log
 
 GRACE_SECONDS = 7.0  # after SIGTERM or SIGHUP; `docker stop` sends SIGKILL after ten
 _PRINT_SECONDS = 1.0  # after that, for the acknowledgements: the reader of stdout may hang

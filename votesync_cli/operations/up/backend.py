@@ -8,7 +8,6 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.deploy.client_groups import announce_client_group
 from votesync_cli.cluster.deploy.exits import format_failure
 from votesync_cli.cluster.deploy.monitor import StartMonitor
@@ -21,7 +20,8 @@ from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import BuildFailed, EnvironmentFault, VotesyncError
 from votesync_cli.evidence.runs import store
-from votesync_cli.progress import print_note
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_note
 
 # Returns a context in which a project's services start. It is entered once the images and the files are ready.
 StartWatcher = Callable[[ComposeProject], AbstractContextManager[object]]

@@ -14,7 +14,6 @@ from contextlib import AbstractContextManager
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from votesync_cli.advice import advise_fresh_start, format_command, format_compose_command, format_retry, quote_word
 from votesync_cli.cluster.deploy.composed_steps import expect_steps, list_changes
 from votesync_cli.cluster.deploy.exits import ServiceExited, check_services, explain_timeout
 from votesync_cli.cluster.deploy.failures import QUOTED_LINES
@@ -26,15 +25,16 @@ from votesync_cli.cluster.engines.base import ACTIVE_STATES, ServiceState
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import CommandFailed, TimedOut, VotesyncError
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.evidence.runs.activity import observe_activity
 from votesync_cli.operations.saving import create_service_files
 from votesync_cli.operations.sidecars import warn_of_sidecars
 from votesync_cli.operations.up.backend import Backend, UpOptions
-from votesync_cli.progress import print_note, print_progress, report_activity
+from votesync_cli.output.advice import advise_fresh_start, format_command, format_compose_command, format_retry, quote_word
+from votesync_cli.output.progress import print_note, print_progress, report_activity
 from votesync_cli.result import format_quote
+from votesync_cli.support.debug_log import log_suppressed_error
 
 if TYPE_CHECKING:
     from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project import journals, removal
 from votesync_cli.cluster.project.needed_calls import require_needed_calls
@@ -16,7 +15,8 @@ from votesync_cli.evidence.runs import store
 from votesync_cli.operations.saving import require_mounted_paths
 from votesync_cli.operations.standalone import require_source
 from votesync_cli.operations.survey import diagnose_project
-from votesync_cli.progress import print_note
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_note
 
 
 def choose_intent(engine: Engine, *, wait: bool) -> Intent:

@@ -9,7 +9,7 @@ from votesync_cli.cluster.project import journals
 from votesync_cli.cluster.project.project_files import replace_atomically, translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.operations.draft import ComposeDraft
-from votesync_cli.progress import print_progress
+from votesync_cli.output.progress import print_progress
 
 
 def prepare_file_rollback(draft: ComposeDraft, previous: ComposeProject) -> Callable[..., None]:

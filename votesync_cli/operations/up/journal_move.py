@@ -12,10 +12,10 @@ from votesync_cli.cluster.engines.journal_facts import find_journal_place
 from votesync_cli.cluster.project import uploads
 from votesync_cli.cluster.project.journal_place import Place
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
-from votesync_cli.progress import print_progress
+from votesync_cli.output.progress import print_progress
 from votesync_cli.result import plural
+from votesync_cli.support.debug_log import suppress_and_log
 
 
 @contextlib.contextmanager

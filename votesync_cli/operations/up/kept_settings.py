@@ -11,17 +11,17 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime.file_system import is_same_path
-from votesync_cli.advice import get_project_flags
 from votesync_cli.cluster.engines.base import PortInUse
 from votesync_cli.cluster.project.compose.file import authorship, read_text
 from votesync_cli.cluster.project.compose.regeneration import format_generate_command
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import format_option
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault, VotesyncError
 from votesync_cli.evidence.runs import store
 from votesync_cli.operations.draft import ComposeDraft
-from votesync_cli.progress import print_progress
+from votesync_cli.output.advice import get_project_flags
+from votesync_cli.output.progress import print_progress
+from votesync_cli.support.debug_log import suppress_and_log
 
 _PUBLISHING_SETTINGS = ("publish", "listen")
 

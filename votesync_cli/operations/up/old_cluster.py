@@ -9,7 +9,7 @@ from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.file_set import advise_on_putting_back
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.progress import print_progress
+from votesync_cli.output.progress import print_progress
 
 
 class OldCluster:

@@ -11,14 +11,6 @@ from dataclasses import replace
 from functools import partial
 from typing import NamedTuple
 
-from votesync_cli.advice import (
-    advise_for,
-    format_command,
-    format_compose_command,
-    format_retry,
-    get_project_flags,
-    get_retry_flags,
-)
 from votesync_cli.chaos.inject import heal_nodes
 from votesync_cli.cluster.deploy.exits import ServiceExited
 from votesync_cli.cluster.deploy.fault_hints import name_active_faults
@@ -37,7 +29,6 @@ from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import node_service_name, parse_node_service_name
 from votesync_cli.cluster.project.state import Intent, ProjectState
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CheckFailed, CommandFailed, EnvironmentFault, TimedOut, VotesyncError
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.operations.draft import warn_of_other_version
@@ -45,7 +36,16 @@ from votesync_cli.operations.faults import record_fault
 from votesync_cli.operations.saving import create_service_files
 from votesync_cli.operations.survey import diagnose_project
 from votesync_cli.operations.up.backend import Backend, UpOptions
-from votesync_cli.progress import print_progress, print_warning
+from votesync_cli.output.advice import (
+    advise_for,
+    format_command,
+    format_compose_command,
+    format_retry,
+    get_project_flags,
+    get_retry_flags,
+)
+from votesync_cli.output.progress import print_progress, print_warning
+from votesync_cli.support.debug_log import suppress_and_log
 
 
 class _Phases(NamedTuple):

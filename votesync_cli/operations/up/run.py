@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import chain
 
-from votesync_cli.advice import format_command, get_project_flags
 from votesync_cli.cluster.deploy.compose_choice import choose_compose
 from votesync_cli.cluster.deploy.exits import format_failure, save_output
 from votesync_cli.cluster.deploy.monitor import StartMonitor
@@ -18,7 +17,6 @@ from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, Interrupted, TimedOut, VotesyncError
 from votesync_cli.operations.draft import ComposeDraft
 from votesync_cli.operations.file_watch import FileWatch
@@ -28,8 +26,10 @@ from votesync_cli.operations.up.compose_backend import ComposeBackend
 from votesync_cli.operations.up.file_rollback import prepare_file_rollback
 from votesync_cli.operations.up.old_cluster import OldCluster
 from votesync_cli.operations.up.planned_backend import PlannedBackend
-from votesync_cli.progress import print_progress
+from votesync_cli.output.advice import format_command, get_project_flags
+from votesync_cli.output.progress import print_progress
 from votesync_cli.result import plural
+from votesync_cli.support.debug_log import suppress_and_log
 
 PATIENCE_SECONDS = 60.0
 

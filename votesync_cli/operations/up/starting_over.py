@@ -20,7 +20,7 @@ from votesync_cli.operations.up.backend import Backend, UpOptions, record_failed
 from votesync_cli.operations.up.data_check import check_data
 from votesync_cli.operations.up.old_cluster import OldCluster
 from votesync_cli.operations.up.run import UpRun, choose_backend, create_monitor
-from votesync_cli.progress import print_note, print_progress, report_activity
+from votesync_cli.output.progress import print_note, print_progress, report_activity
 
 
 def start_over(engine: Engine, draft: ComposeDraft, previous: ComposeProject, options: UpOptions, old: OldCluster) -> UpRun:

@@ -10,12 +10,12 @@ from typing import Any
 
 from node_runtime.protocol.block_parser import BLOCK_START, ROUND_END
 from node_runtime.protocol.messages import MAX_MESSAGE
-from votesync_cli.advice import format_command
 from votesync_cli.errors import CommandFailed, check_range
 from votesync_cli.evidence.votelog.blocks import LineCounter
 from votesync_cli.evidence.votelog.text import format_duration, one_two_five_series
-from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.output.advice import format_command
 from votesync_cli.result import CommandResult, PagePart, Table
+from votesync_cli.support.jsonlines import parse_json_object
 
 MAX_HISTOGRAM_ROWS = 14
 RATES_KEPT = 60

@@ -12,8 +12,8 @@ from rich.live import Live
 from rich.text import Text
 
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.evidence.votelog.text import sparkline
+from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.views.bench.figures import FileMeter
 from votesync_cli.views.page import build_rich_table
 from votesync_cli.views.terminal import create_console, leave_display, restore_on_signals

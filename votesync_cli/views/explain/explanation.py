@@ -35,8 +35,8 @@ from votesync_cli.evidence.votelog.timing import (
     proposed_at,
 )
 from votesync_cli.evidence.votelog.wording import describe_event, describe_past_grant
-from votesync_cli.jsonlines import pick_attributes
 from votesync_cli.result import PagePart, Quote, Table, plural
+from votesync_cli.support.jsonlines import pick_attributes
 
 # The kinds of steps, as named in the JSON. Their order only breaks ties between steps at the same time.
 # "replaced" is a proposal that was not decided, "wrote" is one node writing its turns, "written" is the leader learning that

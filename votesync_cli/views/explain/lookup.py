@@ -13,7 +13,7 @@ from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.log_part import LogPart
 from votesync_cli.evidence.votelog.recording import Recording, SentMessage, add_histories, session_sort_key
 from votesync_cli.evidence.votelog.rounds import RoundTrace
-from votesync_cli.jsonlines import parse_json_lines
+from votesync_cli.support.jsonlines import parse_json_lines
 from votesync_cli.views.explain.explanation import Explanation, build_explanation
 
 Histories = Callable[[], Iterable[Iterable[bytes]]]  # returns each history in texts of whole lines, as often as it is called

@@ -21,11 +21,11 @@ from votesync_cli.evidence.reading.stall import IDLE_SECONDS
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.rounds import ROUND
 from votesync_cli.evidence.votelog.stream import Selection
-from votesync_cli.jsonlines import pick_attributes
-from votesync_cli.progress import format_note, print_note
+from votesync_cli.output.progress import format_note, print_note
 from votesync_cli.result import format_quote
 from votesync_cli.sections.markers import Marker, find_markers
 from votesync_cli.sections.reader import CriticalSection, SectionFollower
+from votesync_cli.support.jsonlines import pick_attributes
 
 LATE_SECONDS = 1.5  # by which a line may arrive after the file has changed, or after a later line of another node
 _EXPECTED_FORM = "A message is a line `Container <id>` and a line `Mensagem: <text>`, and a line of 56 # ends a round."

@@ -17,7 +17,6 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from node_runtime.protocol.fault_tracker import FaultNews
-from votesync_cli import system
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.evidence.reading.following import VIEWER_NICENESS, ClusterFollower
 from votesync_cli.evidence.votelog.events import Event
@@ -25,8 +24,9 @@ from votesync_cli.evidence.votelog.rounds import RoundView, StreamItem
 from votesync_cli.evidence.votelog.sampling import Sampler
 from votesync_cli.evidence.votelog.stream import HOLD_BACK_SECONDS, Selection, VoteStream
 from votesync_cli.evidence.votelog.voters import VoterHistory
-from votesync_cli.progress import print_progress
-from votesync_cli.streams import stop_if_output_is_closed
+from votesync_cli.output.progress import print_progress
+from votesync_cli.output.streams import stop_if_output_is_closed
+from votesync_cli.support import system
 
 REDRAW_SECONDS = 0.1  # between two updates of the output
 QUIET_SECONDS = 1.5  # without a line, after which `tail` tries to explain why

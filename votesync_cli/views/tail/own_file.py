@@ -7,8 +7,8 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.evidence.reading.own_lines import OwnLine, OwnLineReader
+from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.views.tail.options import DisplayOptions
 from votesync_cli.views.tail.repeats import Item
 

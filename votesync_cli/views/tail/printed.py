@@ -31,9 +31,9 @@ from votesync_cli.evidence.votelog.events import ClusterEvent, LogReader
 from votesync_cli.evidence.votelog.rounds import ROUND
 from votesync_cli.evidence.votelog.voters import VoterHistory
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.jsonlines import pick_attributes
-from votesync_cli.progress import print_note, print_progress
-from votesync_cli.streams import stop_if_output_is_closed
+from votesync_cli.output.progress import print_note, print_progress
+from votesync_cli.output.streams import stop_if_output_is_closed
+from votesync_cli.support.jsonlines import pick_attributes
 from votesync_cli.views import terminal
 from votesync_cli.views.tail.file_rounds import LATE_SECONDS, RoundReader, WrittenRound
 from votesync_cli.views.tail.follow import take_batches

@@ -15,10 +15,10 @@ from votesync_cli.evidence.votelog.events import ClusterEvent
 from votesync_cli.evidence.votelog.rounds import RoundView, StreamItem
 from votesync_cli.evidence.votelog.sampling import Sampler
 from votesync_cli.evidence.votelog.voters import VoterHistory
+from votesync_cli.output.wrapping import wrap_line
 from votesync_cli.views.rounds import DenseTable, SentenceRenderer, StyledLine
 from votesync_cli.views.tail.round_table import MIN_WIDTH, MessageTable
 from votesync_cli.views.terminal import colorize, measure_table_width, print_lines
-from votesync_cli.wrapping import wrap_line
 
 MAX_TABLE_NODES = 9  # above this, a round's votes and messages fill the screen
 MAX_TABLE_ROUNDS = 200  # of logs that are read to their end

@@ -18,8 +18,8 @@ from votesync_cli.evidence.votelog.blocks import Block, list_misplaced_blocks
 from votesync_cli.evidence.votelog.rounds import RoundView
 from votesync_cli.evidence.votelog.text import format_duration, format_nodes
 from votesync_cli.evidence.votelog.voters import VoterHistory
-from votesync_cli.majority import is_majority
 from votesync_cli.result import escape_text, plural
+from votesync_cli.support.majority import is_majority
 from votesync_cli.views.page import row_in_words
 from votesync_cli.views.rounds import describe_outcome
 from votesync_cli.views.tail.file_rounds import WrittenRound

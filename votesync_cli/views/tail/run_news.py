@@ -6,7 +6,6 @@ import math
 import time
 from collections.abc import Sequence
 
-from votesync_cli.advice import format_command_line
 from votesync_cli.cluster.deploy.failures import has_ended, have_all_nodes_finished
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.idle_clients import describe_ended_clients, describe_untested_nodes
@@ -16,7 +15,8 @@ from votesync_cli.evidence.reading.following import read_file_stamp
 from votesync_cli.evidence.reading.missing_file import describe_other_files
 from votesync_cli.evidence.reading.stall import STALL_SECONDS, advise_on_buffering
 from votesync_cli.evidence.reading.watching import RunWatch
-from votesync_cli.progress import format_note
+from votesync_cli.output.advice import format_command_line
+from votesync_cli.output.progress import format_note
 
 LOOK_SECONDS = 1.0  # between two looks at up to ten services
 

@@ -10,8 +10,6 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from votesync_cli import system
-from votesync_cli.advice import format_command_line
 from votesync_cli.cluster.engines.base import Engine, LogLine, NodeStatus
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_reason
 from votesync_cli.cluster.engines.node_status import ask_node, look_at_nodes
@@ -22,7 +20,6 @@ from votesync_cli.cluster.project.node_source import LINE_FORM_FILE, find_source
 from votesync_cli.cluster.project.services import ComposeProject, parse_container_name
 from votesync_cli.cluster.project.spec import parse_node_id, parse_node_service_name
 from votesync_cli.cluster.project.typed_names import parse_display_name
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import Inconclusive, UsageError, VotesyncError
 from votesync_cli.evidence.cluster_advice import explain_missing_majority
 from votesync_cli.evidence.reading.display import RunReader, open_earlier_logs
@@ -41,7 +38,10 @@ from votesync_cli.evidence.votelog.voters import VoterHistory
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.inspection import STATUS_TIMEOUT
 from votesync_cli.operations.interruption import report_interruption
-from votesync_cli.progress import format_note, print_note, print_progress
+from votesync_cli.output.advice import format_command_line
+from votesync_cli.output.progress import format_note, print_note, print_progress
+from votesync_cli.support import system
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.views.tail.follow import (
     Backlog,
     JsonOutput,

@@ -11,7 +11,6 @@ from collections.abc import Iterable, Sequence
 from rich.console import Console
 
 from votesync_cli.cluster.engines.base import Engine, NodeStatus
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.following import OBSERVE_SECONDS, ClusterFollower, list_processes
 from votesync_cli.evidence.votelog import events
@@ -19,6 +18,7 @@ from votesync_cli.evidence.votelog.cluster_state import ClusterState, ClusterTra
 from votesync_cli.evidence.votelog.rounds import StreamItem
 from votesync_cli.evidence.votelog.sampling import Sampler
 from votesync_cli.evidence.votelog.text import format_nodes
+from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.views.tail.follow import TailOutput
 from votesync_cli.views.terminal import colorize, is_in_background
 

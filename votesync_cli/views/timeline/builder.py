@@ -15,7 +15,7 @@ from operator import attrgetter
 from typing import Any, NamedTuple
 
 from votesync_cli.evidence.votelog.events import EVENT_TYPES, Event
-from votesync_cli.jsonlines import pick_attributes
+from votesync_cli.support.jsonlines import pick_attributes
 from votesync_cli.views.timeline import page
 from votesync_cli.views.timeline.diagram import ARROW_KINDS, Timeline
 from votesync_cli.views.timeline.history import ProcessChange, StateHistory, StateRows

@@ -7,7 +7,6 @@ from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.compose.file import template_file
 from votesync_cli.errors import Inconclusive
@@ -17,7 +16,8 @@ from votesync_cli.evidence.reading.own_lines import read_own_lines
 from votesync_cli.evidence.votelog.events import RoundEvent
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.recording import Recording, add_histories
-from votesync_cli.progress import print_progress, track_progress
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_progress, track_progress
 from votesync_cli.views.timeline.custom import OVERLAP_RULE, align_with_verdict, draw_custom_run
 from votesync_cli.views.timeline.diagram import WHOLE_RUN, DiagramScope, Timeline, draw_timeline
 from votesync_cli.views.timeline.page import assemble_page, encode_data, list_last_lines_by_node

@@ -8,7 +8,7 @@ from votesync_cli.evidence.votelog import events
 from votesync_cli.evidence.votelog.cluster_state import ClusterState
 from votesync_cli.evidence.votelog.events import Event
 from votesync_cli.evidence.votelog.text import PRE_CANDIDATE, format_nodes, spell_number
-from votesync_cli.majority import count_majority
+from votesync_cli.support.majority import count_majority
 from votesync_cli.verify.wording import capitalize
 from votesync_cli.views.timeline.captions import list_running_nodes
 from votesync_cli.views.timeline.election_messages import label_refusal

@@ -20,7 +20,7 @@ from votesync_cli.evidence.votelog.events import Ballot, Decided, Kept, Repaired
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.text import shorten_text
 from votesync_cli.evidence.votelog.timing import RoundSpan
-from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.support.jsonlines import parse_json_object
 from votesync_cli.verify.decision import Result, build_answer_table, read_conclusion
 from votesync_cli.views.timeline.diagram import ARROW_KINDS, Arrow, Bar, DiagramPoint, Timeline
 from votesync_cli.views.timeline.modules import join_modules

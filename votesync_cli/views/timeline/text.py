@@ -16,9 +16,9 @@ from votesync_cli.evidence.votelog.activity import PeerMessage
 from votesync_cli.evidence.votelog.events import ClusterEvent, Fault, Grant, Heal, Vote
 from votesync_cli.evidence.votelog.node_output import escape_for_terminal
 from votesync_cli.evidence.votelog.text import format_duration, format_nodes, format_range, shorten_text, spell_out_symbols
+from votesync_cli.output.wrapping import wrap_line
 from votesync_cli.views.terminal import UNLIMITED_WIDTH, colorize
 from votesync_cli.views.timeline.diagram import PROCESS_STATES, Arrow, Bar, DiagramPoint, Timeline
-from votesync_cli.wrapping import wrap_line
 
 # The underscores keep an entry on one line, and are printed as spaces.
 LEGEND = "■_ballot  ●_vote  ○_late_vote  ◆_decided  █_writing  ▪_written  ★_elected  ✗_problem  ╎_fault"

@@ -12,7 +12,7 @@ from typing import Any
 from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.evidence.votelog.timing import RoundSpan
-from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.support.jsonlines import parse_json_object
 from votesync_cli.views.timeline.diagram import Timeline, Violation
 
 

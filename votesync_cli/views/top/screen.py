@@ -20,6 +20,7 @@ from textual.worker import get_current_worker
 
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.votelog.rounds import RoundView
+from votesync_cli.output.wrapping import wrap_line
 from votesync_cli.result import CommandResult, Table
 from votesync_cli.views import page
 from votesync_cli.views.page import CELL_STYLES
@@ -32,7 +33,6 @@ from votesync_cli.views.top.snapshot import ClusterSnapshot
 from votesync_cli.views.top.watch import ClusterControls
 from votesync_cli.views.tui.application import Application
 from votesync_cli.views.tui.reading import DiagramScreen, Keys, Lines, ResultScreen
-from votesync_cli.wrapping import wrap_line
 
 # Columns of the table of nodes and their widths. On narrow terminals, the last ones are left out.
 NODE_COLUMNS = {"node": 5, "role": 14, "no link": 9, "term": 5, "round": 7, "written": 9, "lag": 5, "vote": 12}

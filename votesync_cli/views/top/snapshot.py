@@ -21,9 +21,9 @@ from votesync_cli.evidence.votelog.rounds import MAX_LOST_ROUNDS, RoundView, Str
 from votesync_cli.evidence.votelog.sampling import Sampler, mentions_round
 from votesync_cli.evidence.votelog.stream import VoteStream
 from votesync_cli.evidence.votelog.voters import VoterHistory
-from votesync_cli.jsonlines import pick_attributes
-from votesync_cli.majority import is_majority
 from votesync_cli.result import CommandResult
+from votesync_cli.support.jsonlines import pick_attributes
+from votesync_cli.support.majority import is_majority
 from votesync_cli.views.stats import Distribution, compute_distribution
 
 RATE_WINDOW = 10.0  # seconds over which rates are measured

@@ -12,17 +12,17 @@ from rich.console import Console
 
 from node_runtime.protocol.fault_tracker import list_faults
 from node_runtime.protocol.faults import FaultRule, join_ids
-from votesync_cli.advice import format_command_line
 from votesync_cli.evidence.votelog.rounds import VoteView
 from votesync_cli.evidence.votelog.text import describe_role, format_count, format_duration, format_time_of_day, sparkline
 from votesync_cli.evidence.votelog.wording import merge_reports
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.output.advice import format_command_line
+from votesync_cli.output.wrapping import wrap_line
 from votesync_cli.result import PagePart, Table
 from votesync_cli.views import page
 from votesync_cli.views.rounds import DenseTable
 from votesync_cli.views.terminal import colorize, create_console, print_lines
 from votesync_cli.views.top.snapshot import ClusterSnapshot, NodeSnapshot, describe_leader
-from votesync_cli.wrapping import wrap_line
 
 MAX_ROUNDS_WIDTH = 110  # a wider table of rounds would add details that nobody can read while it scrolls
 DEFAULT_HEIGHT = 40  # lines, if the output is not a terminal

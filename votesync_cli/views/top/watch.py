@@ -7,14 +7,11 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
-from votesync_cli import system
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.idle_clients import idle_clients_line
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import VotesyncError
-from votesync_cli.escapes import escape_codes
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.reading.following import VIEWER_NICENESS, ClusterFollower
@@ -28,7 +25,10 @@ from votesync_cli.evidence.votelog.wording import describe_event
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.faults import heal_faults, start_fault
 from votesync_cli.operations.services import apply_action
+from votesync_cli.output.escapes import escape_codes
 from votesync_cli.result import CommandResult, Result, Table
+from votesync_cli.support import system
+from votesync_cli.support.debug_log import log_suppressed_error
 from votesync_cli.views.explain.lookup import explain_round, is_covered
 from votesync_cli.views.timeline.diagram import DiagramScope, Timeline, draw_timeline
 from votesync_cli.views.top.snapshot import DEFAULT_ROUNDS, ClusterSnapshot, RoundMeter, build_snapshot

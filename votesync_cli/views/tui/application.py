@@ -11,8 +11,8 @@ from textual.app import App
 from textual.worker import WorkerFailed
 
 from node_runtime import platform
-from votesync_cli.debug_log import hold_debug_log, suppress_and_log
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.support.debug_log import hold_debug_log, suppress_and_log
 
 
 class Application(App[signal.Signals]):

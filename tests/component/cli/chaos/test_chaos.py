@@ -22,7 +22,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, Interrupted
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.chaos_setup import note_earlier_problems, require_all_nodes_running
-from votesync_cli.progress import redirect_progress
+from votesync_cli.output.progress import redirect_progress
 
 
 def step(number: int, kind: str, target: str, at: float = 0.0, lasts: float = 0.0) -> PlannedFault:

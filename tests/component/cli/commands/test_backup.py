@@ -29,7 +29,6 @@ from tests.support.memory_engine import MemoryEngine, MemorySwarm
 from tests.support.projects import generated
 from tests.support.sketches import become_ordinary_user, list_files, make_files, node_state, sketch_project
 from tests.support.stopped_cluster import OUTPUT, file_with, has_run
-from votesync_cli import system
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.cluster_id import is_separate, record_cluster_id
 from votesync_cli.cluster.project.compose.file import render
@@ -42,6 +41,7 @@ from votesync_cli.operations.backup.creation import create_backup
 from votesync_cli.operations.backup.restoration import check_archive, restore_backup
 from votesync_cli.operations.backup.settings import find_setting_files
 from votesync_cli.operations.recovery.remains import find_compacted_bytes, read_node_config
+from votesync_cli.support import system
 
 BACKUP = "backup", "--engine", "local", "../saved.tar.gz"
 RESTORE = "restore", "../saved.tar.gz"

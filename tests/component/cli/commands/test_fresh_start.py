@@ -11,8 +11,8 @@ from tests.support.memory_engine import MemoryContainers, MemorySwarm
 from tests.support.other_disk import mount_again
 from tests.support.printing_nodes import NODE, ROUNDS, start_project
 from tests.support.verify_builders import file_of
-from votesync_cli.advice import advise_fresh_start
-from votesync_cli.progress import redirect_steps
+from votesync_cli.output.advice import advise_fresh_start
+from votesync_cli.output.progress import redirect_steps
 
 COMPOSE = "services:\n" + NODE.format(0) + NODE.format(1) + "  client0: {image: a, x-votesync: {role: client}}\n"
 ADVICE = "To test the current code, run `votesync up --fresh`."

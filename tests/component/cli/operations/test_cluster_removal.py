@@ -23,7 +23,7 @@ from votesync_cli.errors import CheckFailed, CommandFailed
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.remove import remove_cluster, remove_project
-from votesync_cli.progress import redirect_steps
+from votesync_cli.output.progress import redirect_steps
 
 pytestmark = pytest.mark.smoke
 

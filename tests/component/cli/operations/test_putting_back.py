@@ -18,7 +18,7 @@ from tests.support.printing_nodes import open_nodes
 from votesync_cli.cluster.project.file_set import advise_on_putting_back
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.evidence.runs import file_copies
-from votesync_cli.wrapping import wrap_line
+from votesync_cli.output.wrapping import wrap_line
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs leases and a POSIX shell")
 NAMES = ["data/bank.db", 'my data/the  "bank\'s" `date` *.db', "-rf/--bank.db"]

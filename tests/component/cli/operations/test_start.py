@@ -8,7 +8,6 @@ import pytest
 
 from tests.support.cli import votesync
 from tests.support.memory_engine import MemoryContainers, MemoryEngine
-from votesync_cli.advice import ProjectFlags, advise_for, format_retry
 from votesync_cli.chaos.inject import inject_fault
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.docker.compose_tool import Forecast
@@ -16,6 +15,7 @@ from votesync_cli.errors import CommandFailed, EnvironmentFault, Interrupted, Ti
 from votesync_cli.evidence.runs import store
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.up import steps
+from votesync_cli.output.advice import ProjectFlags, advise_for, format_retry
 
 each_way = pytest.mark.parametrize("is_composed", [False, True], ids=["own plan", "Compose"])
 

@@ -15,12 +15,12 @@ import yaml
 
 from tests.support.printing_nodes import open_nodes
 from tests.support.waiting import LIMIT, until
-from votesync_cli import system
 from votesync_cli.cluster.project import removal
 from votesync_cli.errors import CommandFailed, EnvironmentFault, Interrupted, TimedOut
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.up.old_cluster import OldCluster
 from votesync_cli.operations.up.steps import start_cluster
+from votesync_cli.support import system
 
 OLD = b"one\ntwo\n"
 only_linux = pytest.mark.skipif(sys.platform != "linux", reason="other systems have no leases")

@@ -12,7 +12,6 @@ from tests.support.sketches import DATA, change_service, client_state, make_file
 from tests.support.stored_verdicts import store_failure
 from tests.support.verify_builders import file_of, good_rounds, history_lines, write_history
 from tests.support.vote_builders import number_lines
-from votesync_cli.advice import ProjectFlags, advise_for
 from votesync_cli.cluster.project.node_kinds import EDITED
 from votesync_cli.cluster.project.services import BUILT_IN, Build
 from votesync_cli.errors import EnvironmentFault
@@ -26,6 +25,7 @@ from votesync_cli.evidence.runs.verdicts import read_verdict
 from votesync_cli.operations import run_outcome
 from votesync_cli.operations.next_steps import Request
 from votesync_cli.operations.verification import CheckOptions, check_run
+from votesync_cli.output.advice import ProjectFlags, advise_for
 
 pytestmark = pytest.mark.smoke
 

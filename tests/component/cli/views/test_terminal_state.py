@@ -14,7 +14,7 @@ from tests.support.waiting import until
 STEPS = """
 import sys
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.progress import ProgressStep, report_step
+from votesync_cli.output.progress import ProgressStep, report_step
 from votesync_cli.views.steps import show_steps
 
 with show_steps(GlobalOptions()):
@@ -67,7 +67,7 @@ def test_force_color_colors_a_pipe(tmp_path, variables, has_color):
 
 
 def test_progress_that_quotes_a_program_does_not_control_the_terminal():
-    program = r"from votesync_cli.progress import print_progress; print_progress('node 0 says \x1b[2J')"
+    program = r"from votesync_cli.output.progress import print_progress; print_progress('node 0 says \x1b[2J')"
     with Terminal([sys.executable, "-c", program], ROOT) as terminal:
         assert terminal.wait() == 0
         assert terminal.read() == "node 0 says \\x1b[2J\r\n"

@@ -16,7 +16,7 @@ from votesync_cli.operations.sending.account import RepeatedOptions, SendAccount
 from votesync_cli.operations.sending.input_lines import Transcoder
 from votesync_cli.operations.sending.lines import describe_replies, send_lines
 from votesync_cli.operations.sending.stop_signals import StopRequest
-from votesync_cli.progress import redirect_progress
+from votesync_cli.output.progress import redirect_progress
 
 NEW = SendJob("s", is_new=True)
 NO_ACK = SendFailure("s", "unknown", "no ack", 1)

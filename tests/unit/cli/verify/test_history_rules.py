@@ -20,7 +20,7 @@ from tests.support.verify_builders import (
     write_histories,
     write_history,
 )
-from votesync_cli.jsonlines import MAX_LINE_BYTES
+from votesync_cli.support.jsonlines import MAX_LINE_BYTES
 from votesync_cli.verify.history import NEVER, read_histories
 from votesync_cli.verify.verdict import Status
 

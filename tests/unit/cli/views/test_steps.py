@@ -4,7 +4,7 @@ import io
 
 import pytest
 
-from votesync_cli.progress import ProgressStep
+from votesync_cli.output.progress import ProgressStep
 from votesync_cli.views.steps import StepTable
 from votesync_cli.views.terminal import verbatim_console
 

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 
 from votesync_cli.cluster.project.compose_reading import list_compose_options
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.programs import COMPOSE_COMMANDS, command_output
+from votesync_cli.support.programs import COMPOSE_COMMANDS, command_output
 
 _TIMEOUT = 30.0  # seconds; compose v1 takes about one
 

@@ -15,7 +15,7 @@ from docker.errors import TLSParameterError
 from docker.tls import TLSConfig
 
 from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 _DEFAULT_TLS_ADDRESS = "tcp://localhost:2376"  # where the docker command looks if a variable asks for TLS
 

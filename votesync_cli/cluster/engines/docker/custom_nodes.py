@@ -20,8 +20,8 @@ from votesync_cli.cluster.engines.open_ports import OpenPorts, require_port_to_c
 from votesync_cli.cluster.engines.tunnels import connect_directly
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed
+from votesync_cli.support.debug_log import suppress_and_log
 
 _CONNECT_TIMEOUT = 2.0  # seconds
 

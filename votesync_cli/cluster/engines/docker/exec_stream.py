@@ -12,8 +12,8 @@ from docker.api.client import APIClient
 
 from votesync_cli.cluster.engines.docker.connection import NAMED_PIPE
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
+from votesync_cli.support.debug_log import suppress_and_log
 
 CHUNK_BYTES = 64 * 1024
 _HEADER_BYTES = 8  # of a frame: the stream, three zeros, and the length

@@ -15,14 +15,14 @@ from typing import Any
 from docker.api.client import APIClient
 
 from node_runtime.net import admin_client
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import ExecResult, no_response_error
 from votesync_cli.cluster.engines.docker.exec_stream import CHUNK_BYTES, ExecFrames, start_exec
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.polling import poll_for
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
-from votesync_cli.jsonlines import parse_json_object
+from votesync_cli.output.advice import format_command
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.support.jsonlines import parse_json_object
 
 
 def ask_directly(pid: int, data_dir: str, name: str, request: dict[str, object], timeout: float) -> dict[str, object] | None:

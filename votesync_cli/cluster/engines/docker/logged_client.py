@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from docker.api.client import APIClient
 from requests import PreparedRequest, Response
 
-from votesync_cli.debug_log import TimedAction, is_debugging, mask_unknown_words
+from votesync_cli.support.debug_log import TimedAction, is_debugging, mask_unknown_words
 
 # The fixed parts of the API's paths. Anything else is a name, which may come from a variable.
 _API_WORDS = frozenset(

@@ -37,9 +37,9 @@ from votesync_cli.cluster.engines.docker.labels import labelled_service
 from votesync_cli.cluster.engines.docker.sdk_errors import GONE_STATUSES, translate_sdk_errors
 from votesync_cli.cluster.engines.log_files import lines_from_chunks, read_logs
 from votesync_cli.cluster.project.project_files import file_error
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import VotesyncError
-from votesync_cli.progress import print_warning
+from votesync_cli.output.progress import print_warning
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 QUEUE_LINES = 10_000  # lines read but not consumed yet; with more, the readers wait
 _CHECK_INTERVAL = 0.5  # seconds between two checks which containers run

@@ -3,8 +3,8 @@
 import os
 import shutil
 
-from votesync_cli import system
-from votesync_cli.advice import quote_word
+from votesync_cli.output.advice import quote_word
+from votesync_cli.support import system
 
 
 def advise_on_podman(root_socket: str = "/run/podman/podman.sock") -> str:

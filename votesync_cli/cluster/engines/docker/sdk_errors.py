@@ -15,10 +15,10 @@ import urllib3.exceptions
 from docker.errors import DockerException
 
 from node_runtime import platform
-from votesync_cli.advice import add_project_flags
 from votesync_cli.cluster.engines.base import PortInUse
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError, advise_on_taken_port
+from votesync_cli.output.advice import add_project_flags
+from votesync_cli.support.debug_log import log_suppressed_error
 
 # The end of many hints.
 WITHOUT_DOCKER_HINT = "or run without Docker: --engine local"

@@ -12,8 +12,8 @@ from typing import Any
 
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.polling import poll_for
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import VotesyncError
+from votesync_cli.support.debug_log import suppress_and_log
 
 _REACTION_SECONDS = 0.5  # for a process that waits for the signal to wake up
 _WATCH_SECONDS = 60.0  # other services may be stopped first

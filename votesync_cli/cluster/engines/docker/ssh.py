@@ -25,9 +25,9 @@ from docker.api.client import APIClient
 from node_runtime import platform
 from votesync_cli.cluster.engines.docker.logged_client import LoggedClient
 from votesync_cli.cluster.engines.docker.sdk_errors import DockerUnusable
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.programs import start_program
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.support.programs import start_program
 
 BASE_URL = "http+docker://remote"  # the SDK treats only `http+docker://ssh` as a channel of paramiko
 _CONNECT_TIMEOUT = 20  # seconds

@@ -10,8 +10,8 @@ from collections.abc import Callable, Mapping, Sequence
 from contextvars import copy_context
 from typing import IO, NamedTuple
 
-from votesync_cli.programs import run_program, start_program
-from votesync_cli.progress import print_progress
+from votesync_cli.output.progress import print_progress
+from votesync_cli.support.programs import run_program, start_program
 
 CONTROL_CODES = re.compile(r"\x1b\[[\d;]*m|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 _WARNING = re.compile(r'time="[^"]*" level=warning msg="((?:[^"\\]|\\.)*)"|WARN\[\d+\] (.*)')

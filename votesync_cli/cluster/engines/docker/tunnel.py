@@ -16,8 +16,8 @@ from votesync_cli.cluster.engines.docker.exec_stream import CHUNK_BYTES, ExecFra
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.tunnels import start_tunnel
 from votesync_cli.cluster.project.services import Service
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed
+from votesync_cli.support.debug_log import suppress_and_log
 
 _START_TIMEOUT = 30.0  # seconds
 # It prints nothing before it has read a byte: the SDK would lose output that arrives together with the HTTP header.

@@ -26,7 +26,6 @@ from pathlib import Path
 from node_runtime.file_system import is_inside, is_same_path, remove_tree
 from node_runtime.net import admin_client
 from node_runtime.net.faults.store import FAULTS_FILE
-from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines import log_files
 from votesync_cli.cluster.engines.base import (
     Creation,
@@ -66,10 +65,11 @@ from votesync_cli.cluster.project.node_kinds import names_runtime
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, hold_lock, make_directory, service_user
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
-from votesync_cli.programs import run_program, start_program
-from votesync_cli.progress import print_note, print_progress
+from votesync_cli.output.advice import format_command, format_retry
+from votesync_cli.output.progress import print_note, print_progress
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.support.programs import run_program, start_program
 
 _LOCK_WAIT = 10.0  # seconds that a command waits for another one to finish its step
 _HEALTH_TIMEOUT = 1.0  # seconds; a healthy node answers in a few milliseconds

@@ -26,7 +26,6 @@ from typing import Any, NamedTuple
 import psutil
 
 from node_runtime.file_system import ignore_refusal
-from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines.base import State
 from votesync_cli.cluster.engines.local.processes import (
     MAIN_PROCESS_VARIABLE,
@@ -47,9 +46,10 @@ from votesync_cli.cluster.engines.parallel import complete_change
 from votesync_cli.cluster.engines.polling import poll_for, wait_until
 from votesync_cli.cluster.project.node_kinds import is_runtime_command, names_runtime
 from votesync_cli.cluster.project.project_files import write_file
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault
-from votesync_cli.programs import run_program
+from votesync_cli.output.advice import format_command, format_retry
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.support.programs import run_program
 
 _GRACE = 5.0  # seconds between SIGTERM and SIGKILL, by default
 _KILL_TIMEOUT = 10.0  # seconds that the kernel may take to end a process after SIGKILL (it may wait for a slow disk)

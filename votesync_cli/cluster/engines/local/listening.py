@@ -10,7 +10,7 @@ import psutil
 from votesync_cli.cluster.engines.local.processes import suppress_exited
 from votesync_cli.cluster.engines.open_ports import OpenPorts, OpenSocket, find_peer_ports
 from votesync_cli.cluster.project.services import Service
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 
 def list_sockets(pid: int) -> set[OpenSocket] | None:

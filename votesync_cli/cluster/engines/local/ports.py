@@ -18,13 +18,13 @@ from pathlib import Path
 from node_runtime import platform
 from node_runtime.file_system import is_same_path
 from node_runtime.port_owners import MAX_OWNER_BYTES, RESERVATIONS_DIR, find_other_owner
-from votesync_cli import system
 from votesync_cli.cluster.engines.local.state import LocalState, PortMap, load_state
 from votesync_cli.cluster.engines.polling import wait_until
 from votesync_cli.cluster.project.spec import LOOPBACK
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import OPEN_FILES_HINT, EnvironmentFault
-from votesync_cli.progress import print_note
+from votesync_cli.output.progress import print_note
+from votesync_cli.support import system
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 LAST_PORT = 65535
 _GUARD_TIMEOUT = 2.0  # seconds; a program that takes longer to reserve a port is assumed to be suspended

@@ -18,9 +18,9 @@ import psutil
 from node_runtime.file_system import is_same_path
 from node_runtime.platform import RESOURCE_ERRORS
 from node_runtime.state_paths import LOCAL_STATE_FILE
-from votesync_cli.advice import format_command
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import EnvironmentFault
+from votesync_cli.output.advice import format_command
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 MARKER_VARIABLE = "VOTESYNC_LOCAL"  # directory|service|nonce
 MAIN_PROCESS_VARIABLE = "VOTESYNC_LOCAL_PART"  # set for the service's main process, not for its supervisor

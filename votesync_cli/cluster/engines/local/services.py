@@ -16,7 +16,6 @@ from pathlib import Path
 
 from node_runtime import platform
 from node_runtime.protocol.config import LOCAL_ENGINE_DIR, TLS_VARIABLES, parse_links
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.base import PortInUse
 from votesync_cli.cluster.engines.cluster_id import cluster_id_variables
 from votesync_cli.cluster.engines.local.ports import LAST_PORT, address_rewriter
@@ -25,9 +24,10 @@ from votesync_cli.cluster.project.node_kinds import is_runtime_command
 from votesync_cli.cluster.project.peer_addresses import has_direct_peers, make_address_variables
 from votesync_cli.cluster.project.services import OUTPUT_VARIABLE, ComposeProject, Service
 from votesync_cli.cluster.project.spec import LOOPBACK
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault, UsageError, advise_on_taken_port
-from votesync_cli.programs import run_program
+from votesync_cli.output.advice import format_command
+from votesync_cli.support.debug_log import suppress_and_log
+from votesync_cli.support.programs import run_program
 
 _DEFAULT_PORTS = {"PORT": 5000, "CLUSTER_PORT": 6000}  # plus the node's id
 _SECRET_PATH_VARIABLES = (*TLS_VARIABLES, "CLIENT_TOKEN_FILE")

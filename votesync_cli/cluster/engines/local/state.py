@@ -18,13 +18,13 @@ from typing import Any
 
 from node_runtime.file_system import is_same_path
 from node_runtime.state_paths import LOCAL_STATE_FILE
-from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines.local.processes import find_log_directory, find_marked_processes, make_marker
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_error, translate_os_errors
 from votesync_cli.cluster.project.services import Role
 from votesync_cli.cluster.project.upgrade import upgrade_process_record
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import EnvironmentFault
+from votesync_cli.output.advice import format_command, format_retry
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 _FORMAT = 1
 

@@ -11,7 +11,7 @@ import psutil
 from node_runtime.file_system import is_inside
 from votesync_cli.cluster.engines.local.processes import drop_exited, signal_children, suppress_exited
 from votesync_cli.cluster.engines.polling import poll_for
-from votesync_cli.debug_log import suppress_and_log
+from votesync_cli.support.debug_log import suppress_and_log
 
 _KILL_TIMEOUT = 10.0  # seconds
 

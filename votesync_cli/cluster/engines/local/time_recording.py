@@ -16,9 +16,9 @@ from votesync_cli.cluster.engines.local.lifecycle import as_user
 from votesync_cli.cluster.engines.local.processes import drop_exited, suppress_exited
 from votesync_cli.cluster.engines.local.state import LocalState
 from votesync_cli.cluster.engines.polling import wait_until
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
-from votesync_cli.programs import run_program
-from votesync_cli.progress import print_note
+from votesync_cli.output.progress import print_note
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.support.programs import run_program
 
 _PROGRAM = Path(__file__).with_name("time_recorder.py")
 _KILL_TIMEOUT = 10.0  # seconds

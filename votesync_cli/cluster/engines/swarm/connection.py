@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from node_runtime.tls import peer_identity
-from votesync_cli.advice import format_command, format_retry
 from votesync_cli.cluster.engines.base import no_response_error
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
+from votesync_cli.output.advice import format_command, format_retry
 
 CONNECT_TIMEOUT = 2.0
 _REPLY_MARGIN = 5.0  # seconds that a reply may take beyond the timeout of the request

@@ -6,12 +6,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from votesync_cli.advice import quote_word
 from votesync_cli.cluster.engines.base import State
 from votesync_cli.cluster.engines.docker.labels import HASH, ID, ROLE
 from votesync_cli.cluster.engines.swarm import labels
 from votesync_cli.cluster.engines.swarm.labels import Host
 from votesync_cli.cluster.project.services import Role
+from votesync_cli.output.advice import quote_word
 
 _UNSTARTED_STATES = {"new", "pending", "assigned", "accepted", "preparing", "ready", "rejected"}  # of a task
 

@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime.errors import RECOVER_HINT
-from votesync_cli.advice import ProjectFlags, add_project_flags, format_command, format_retry
 from votesync_cli.cluster.engines import log_files
 from votesync_cli.cluster.engines.base import (
     EXITED_STATES,
@@ -56,11 +55,12 @@ from votesync_cli.cluster.project.node_kinds import is_runtime_command
 from votesync_cli.cluster.project.recovery import generation_of
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import node_service_name
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError
-from votesync_cli.majority import count_minority, is_majority
-from votesync_cli.progress import print_note, print_warning
+from votesync_cli.output.advice import ProjectFlags, add_project_flags, format_command, format_retry
+from votesync_cli.output.progress import print_note, print_warning
 from votesync_cli.result import plural
+from votesync_cli.support.debug_log import suppress_and_log
+from votesync_cli.support.majority import count_minority, is_majority
 
 _LOG_TAIL_BYTES = 64 * 1024  # how much of the end of a log `last_lines` reads
 _CLIENT_PORT_OFFSET = 100  # between the supervisor ports of node 0 and client 0

@@ -11,7 +11,6 @@ from collections.abc import Collection, Mapping, Set
 from typing import NamedTuple
 
 from node_runtime.protocol.layout import SHARED_DIR_NAME
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.engines.swarm import labels, mirror, preflight
 from votesync_cli.cluster.engines.swarm.deployed import SwarmService
@@ -23,10 +22,11 @@ from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.journal_place import SwarmFacts
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import OUTPUT_FILE, ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CheckFailed, VotesyncError
-from votesync_cli.majority import is_majority
-from votesync_cli.progress import print_warning
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_warning
+from votesync_cli.support.debug_log import suppress_and_log
+from votesync_cli.support.majority import is_majority
 
 _HASHED_BYTES = 64 * 1024
 _UNREAD = "unread"  # in place of the fingerprint of a node that did not answer

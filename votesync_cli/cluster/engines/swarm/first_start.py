@@ -17,8 +17,8 @@ from votesync_cli.cluster.project.recovery import RecoveryDir
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.cluster.project.uploads import are_all_waiting
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
+from votesync_cli.support.debug_log import suppress_and_log
 
 JOURNAL_LOST = "its journal is gone, and a node that has forgotten its votes must not vote again"
 _START_TIMEOUT = 180.0  # seconds for a host to start a container

@@ -17,14 +17,14 @@ from pathlib import Path
 from node_runtime import platform
 from node_runtime.file_system import ignore_refusal
 from node_runtime.supervisor.bounded_log import LOG_BYTES, punch_hole
-from votesync_cli import system
 from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.engines.swarm.connection import SupervisorConnection
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors, local_directory
 from votesync_cli.cluster.project.project_files import make_directory, translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault, VotesyncError
+from votesync_cli.support import system
+from votesync_cli.support.debug_log import suppress_and_log
 
 COPY_BYTES = 3 * LOG_BYTES
 

@@ -15,7 +15,6 @@ from docker.api.client import APIClient
 from docker.errors import APIError
 from docker.types import ConfigReference, SecretReference
 
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.docker.connection import open_api
 from votesync_cli.cluster.engines.docker.create import SECOND
 from votesync_cli.cluster.engines.docker.labels import network_name
@@ -27,9 +26,10 @@ from votesync_cli.cluster.engines.swarm.deployed import SwarmService
 from votesync_cli.cluster.engines.swarm.labels import Host
 from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import EnvironmentFault, UsageError
-from votesync_cli.progress import print_progress
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_progress
+from votesync_cli.support.debug_log import log_suppressed_error
 
 _RECOMMENDED_HEARTBEAT = 120  # seconds between a host's heartbeats; after three missed ones, its containers are replaced
 HEARTBEAT_VARIABLE = "VOTESYNC_SWARM_HEARTBEAT"

@@ -24,9 +24,9 @@ from votesync_cli.cluster.project.project_files import (
 )
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.uploads import find_local_journals
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CheckFailed, VotesyncError
-from votesync_cli.progress import print_warning
+from votesync_cli.output.progress import print_warning
+from votesync_cli.support.debug_log import suppress_and_log
 
 _JOURNAL = "data/journal/"
 REMOTE_OUTPUT = "shared/output.txt"

@@ -18,7 +18,7 @@ from votesync_cli.cluster.engines.swarm.engine import SwarmEngine
 from votesync_cli.cluster.engines.swarm.labels import Host
 from votesync_cli.cluster.engines.swarm.manager import SwarmManager
 from votesync_cli.cluster.project.services import ComposeProject, Service
-from votesync_cli.progress import print_progress, redirect_progress
+from votesync_cli.output.progress import print_progress, redirect_progress
 
 PROBE_PROJECT = "votesync-doctor"
 _START_TIMEOUT = 30.0  # seconds

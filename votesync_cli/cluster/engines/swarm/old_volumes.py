@@ -5,12 +5,12 @@ from __future__ import annotations
 import os
 from collections.abc import Collection, Iterator, Sequence
 
-from votesync_cli.advice import quote_word
 from votesync_cli.cluster.engines.swarm import labels
 from votesync_cli.cluster.engines.swarm.create import volume_name
 from votesync_cli.cluster.engines.swarm.mirror import REMOTE_OUTPUT
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import BASE_IMAGE_VARIABLE, DEFAULT_BASE_IMAGE
+from votesync_cli.output.advice import quote_word
 
 
 def describe_old_volumes(project: ComposeProject, hosts: Sequence[labels.Host], names: Collection[str]) -> Iterator[str]:

@@ -6,7 +6,6 @@ import secrets
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.cluster.engines.swarm.labels import FORMER, VOLUME, Host, host_of, placement_label, read_host_labels
 from votesync_cli.cluster.engines.swarm.manager import ELECTION_TIMEOUT, SwarmManager
@@ -17,8 +16,9 @@ from votesync_cli.cluster.project.recovery import RecoveryDir, current_generatio
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.uploads import find_local_journals
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.majority import count_minority
-from votesync_cli.progress import print_progress, print_warning
+from votesync_cli.output.advice import format_command
+from votesync_cli.output.progress import print_progress, print_warning
+from votesync_cli.support.majority import count_minority
 
 
 def choose_hosts(project: ComposeProject, hosts: Sequence[Host], silent: Collection[str] = ()) -> dict[str, Host]:

@@ -6,7 +6,6 @@ from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 
 from node_runtime.file_system import is_same_path
-from votesync_cli.advice import format_command, format_retry, quote_word
 from votesync_cli.cluster.engines import cluster_id
 from votesync_cli.cluster.engines.swarm import labels
 from votesync_cli.cluster.engines.swarm.deployed import SwarmService
@@ -21,10 +20,11 @@ from votesync_cli.cluster.project.path_text import decode_path, read_start_direc
 from votesync_cli.cluster.project.project_files import HISTORY_DIR, write_file
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import node_service_name
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import CheckFailed, EnvironmentFault
-from votesync_cli.progress import print_warning
+from votesync_cli.output.advice import format_command, format_retry, quote_word
+from votesync_cli.output.progress import print_warning
 from votesync_cli.result import plural
+from votesync_cli.support.debug_log import suppress_and_log
 
 
 def check_swarm_project(project: ComposeProject) -> None:

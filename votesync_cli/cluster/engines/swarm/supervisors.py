@@ -30,8 +30,8 @@ from votesync_cli.cluster.engines.swarm.manager import SwarmManager
 from votesync_cli.cluster.project.certificates import authority_of
 from votesync_cli.cluster.project.project_files import write_file
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import EnvironmentFault
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 _SERVICES = "services.json"  # the last answer of the managers
 _MANAGER_TIMEOUT = 60.0  # seconds to wait for managers that are electing a leader

@@ -7,8 +7,8 @@ import contextlib
 from votesync_cli.cluster.engines.swarm.connection import SupervisorConnection, SupervisorReply
 from votesync_cli.cluster.engines.swarm.supervisors import Supervisors
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import EnvironmentFault
+from votesync_cli.support.debug_log import suppress_and_log
 
 _TIMEOUT = 30.0  # seconds
 

@@ -11,7 +11,6 @@ from typing import Any, NamedTuple, NoReturn
 
 import yaml
 
-from votesync_cli.advice import format_compose_command
 from votesync_cli.cluster.project.compose.limits import MAX_CHARACTERS, SIMPLIFY_HINT, TOO_MUCH_TEXT
 from votesync_cli.cluster.project.compose.merging import (
     KeyPath,
@@ -32,8 +31,9 @@ from votesync_cli.cluster.project.compose.yaml_nodes import (
     parse_documents,
 )
 from votesync_cli.cluster.project.upgrade import upgrade_settings
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import ComposeFileError
+from votesync_cli.output.advice import format_compose_command
+from votesync_cli.support.debug_log import log_suppressed_error
 
 _NO_COMPOSE_FILE = "this is not a compose file: it has no `services:`."
 _IS_RESET_BY_TAG = {"!reset": True, "!override": False}

@@ -18,7 +18,6 @@ import webencodings
 
 from node_runtime.protocol.layout import SHARED_DIR_NAME
 from node_runtime.state_paths import StatePaths
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.hand_written import find_start_obstacle
 from votesync_cli.cluster.project.compose.ignored_keys import has_ignored_keys
@@ -54,8 +53,9 @@ from votesync_cli.cluster.project.spec import (
     node_service_name,
     project_name,
 )
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.errors import ComposeFileError, EnvironmentFault, UsageError
+from votesync_cli.output.advice import format_command
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 _HEADER = (
     "# Written by votesync, digest {digest}. Edit it as you like: `votesync up` and `docker compose up` run what it says.\n"

@@ -25,9 +25,9 @@ from votesync_cli.cluster.project.compose.sources import read_env_file
 from votesync_cli.cluster.project.dependencies import JOINED, LINKED, STARTED
 from votesync_cli.cluster.project.node_kinds import role_of_command
 from votesync_cli.cluster.project.services import Build, Healthcheck, Logging, Mount, Port, Role, Service
-from votesync_cli.debug_log import suppress_and_log
-from votesync_cli.durations import parse_duration
 from votesync_cli.errors import ComposeFileError, VotesyncError
+from votesync_cli.support.debug_log import suppress_and_log
+from votesync_cli.support.durations import parse_duration
 
 _SIZE = re.compile(r"(\d{1,19}(?:\.\d+)?)\s*([kmgt]?)i?b?\Z", re.IGNORECASE)
 _FACTOR = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40}

@@ -8,8 +8,8 @@ from typing import Any
 
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.services import parse_container_name
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import ComposeFileError
+from votesync_cli.support.debug_log import suppress_and_log
 
 _OWN_NAME_KEYS = dict.fromkeys(("container_name", "hostname", "networks"), True)
 _NAMING_KEYS = dict.fromkeys((*_OWN_NAME_KEYS, "links", "external_links", "extra_hosts"), True)

@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime.file_system import is_same_path
-from votesync_cli.advice import format_command
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.spec import OPTIONS, STANDALONE_DEFAULTS, format_option
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import ComposeFileError
+from votesync_cli.output.advice import format_command
+from votesync_cli.support.debug_log import suppress_and_log
 
 _SETTINGS_SECTION = re.compile(r"^x-votesync:\n(?:  .*\n)+", re.MULTILINE)
 

@@ -24,8 +24,8 @@ from votesync_cli.cluster.project.declared_file import read_declared_file
 from votesync_cli.cluster.project.dependencies import DependencyGraph
 from votesync_cli.cluster.project.node_kinds import decide_node_kind
 from votesync_cli.cluster.project.services import OUTPUT_VARIABLE, NodeKind, Service
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import ComposeFileError
+from votesync_cli.support.debug_log import suppress_and_log
 
 
 class Roles(NamedTuple):

@@ -6,7 +6,7 @@ import re
 from datetime import datetime
 from decimal import Decimal
 
-from votesync_cli.debug_log import log_suppressed_error
+from votesync_cli.support.debug_log import log_suppressed_error
 
 Scalar = str | int | float | bool | None
 

@@ -19,8 +19,8 @@ from votesync_cli.cluster.project.compose.peer_names import is_unknown_host
 from votesync_cli.cluster.project.file_advice import advise_on_sharing
 from votesync_cli.cluster.project.services import Service
 from votesync_cli.cluster.project.spec import CLIENT_VARIABLES
-from votesync_cli.debug_log import suppress_and_log
 from votesync_cli.errors import ComposeFileError
+from votesync_cli.support.debug_log import suppress_and_log
 
 # The variables that the services read, apart from those that a setting declares.
 _OTHER_NODE_VARIABLES = (

@@ -13,8 +13,8 @@ from typing import Any
 import yaml
 
 from votesync_cli.cluster.project.compose.limits import MAX_DEPTH, MAX_VALUES, SIMPLIFY_HINT
-from votesync_cli.debug_log import log_suppressed_error
 from votesync_cli.errors import ComposeFileError
+from votesync_cli.support.debug_log import log_suppressed_error
 
 UNQUOTED = "!unquoted"  # the tag of a scalar without quotes and without a tag of its own
 NO_BREAK_SPACE = "\xa0"  # text that was copied from a web page has them; YAML treats them as letters

@@ -11,11 +11,12 @@ import pytest
 from tests.support.cli import python
 from tests.support.local_projects import is_alive, node, pid_of, project, remove_all, seen, start_all
 from tests.support.ports import RESERVED
-from votesync_cli import errors, system
+from votesync_cli import errors
 from votesync_cli.cluster.engines.docker.sdk_errors import error_from_text
 from votesync_cli.cluster.engines.local.listening import unexpected_ports
 from votesync_cli.cluster.engines.local.processes import drop_exited, inspect_process, list_descendants, send_signal
 from votesync_cli.errors import advise_on_taken_port
+from votesync_cli.support import system
 
 # Starts some nodes under a soft and a hard limit on open files, and prints the limit that the first one has.
 UNDER_LIMITS = """
@@ -24,7 +25,7 @@ from pathlib import Path
 from tests.support.local_projects import *
 from tests.support.waiting import until
 from votesync_cli.cluster.engines.selection import connect_engine
-from votesync_cli.progress import redirect_progress
+from votesync_cli.output.progress import redirect_progress
 directory, count, soft, hard = Path(sys.argv[1]), *map(int, sys.argv[2:])
 resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
 code = "import resource; print(resource.getrlimit(resource.RLIMIT_NOFILE)[0])"

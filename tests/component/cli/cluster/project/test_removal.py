@@ -30,7 +30,7 @@ from votesync_cli.cluster.project.other_mounts import list_other_mounts
 from votesync_cli.cluster.project.ownership import record_owner
 from votesync_cli.cluster.project.services import BUILT_IN, Build, Mount
 from votesync_cli.errors import EnvironmentFault
-from votesync_cli.progress import redirect_steps
+from votesync_cli.output.progress import redirect_steps
 
 pytestmark = pytest.mark.smoke
 

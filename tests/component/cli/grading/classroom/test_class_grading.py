@@ -6,7 +6,7 @@ import os
 import pytest
 
 from votesync_cli.grading.classroom.grading import grade_class
-from votesync_cli.progress import print_warning
+from votesync_cli.output.progress import print_warning
 
 HEADER = "student,outcome,notes"
 

@@ -117,7 +117,7 @@ FOLLOWER = """
 import json, sys, threading
 from tests.support.tail_pipeline import made
 from tests.support.following import follower_of
-from votesync_cli import streams
+from votesync_cli.output import streams
 from votesync_cli.commands import typer_adapter
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.views.tail.follow import JsonOutput, Backlog, TailPipeline, follow_logs

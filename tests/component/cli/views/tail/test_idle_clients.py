@@ -10,7 +10,6 @@ from tests.support.printing_nodes import COMPOSE, open_nodes
 from tests.support.projects import generated
 from tests.support.tail_pipeline import Kept, made, show_to
 from tests.support.waiting import LIMIT
-from votesync_cli.advice import ProjectFlags, advise_for
 from votesync_cli.cluster.engines.context import running_nodes
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_line, idle_clients_reason
 from votesync_cli.cluster.engines.node_status import query_node_statuses
@@ -18,6 +17,7 @@ from votesync_cli.commands.status import status_table
 from votesync_cli.commands.wait import await_clients
 from votesync_cli.errors import CommandFailed, TimedOut
 from votesync_cli.evidence.votelog.sampling import Sampler
+from votesync_cli.output.advice import ProjectFlags, advise_for
 from votesync_cli.views.tail.follow import follow_logs
 from votesync_cli.views.tail.show import explain_silence
 from votesync_cli.views.top.snapshot import RoundMeter, build_snapshot

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from votesync_cli.advice import quote_word
 from votesync_cli.cluster.project.path_text import remove_directories
+from votesync_cli.output.advice import quote_word
 
 LAB = Path("/home/ana/lab")
 

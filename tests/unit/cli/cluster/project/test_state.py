@@ -6,7 +6,6 @@ from pathlib import Path
 
 import pytest
 
-from votesync_cli.advice import ProjectFlags, advise_for
 from votesync_cli.cluster.project.state import (
     MOVE_STATES,
     ORDINARY_STATES,
@@ -17,6 +16,7 @@ from votesync_cli.cluster.project.state import (
     Survey,
     decide_state,
 )
+from votesync_cli.output.advice import ProjectFlags, advise_for
 
 ROOT = Path(__file__).resolve().parents[5]
 COMMAND = re.compile(r"`votesync (\w+)")

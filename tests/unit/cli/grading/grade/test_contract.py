@@ -8,7 +8,7 @@ from votesync_cli.evidence.votelog.node_output import NodeOutput, quote_output
 from votesync_cli.grading.grade.contract_rules import Exchange, judge_exchange, judge_framing, judge_missing_block, judge_start
 from votesync_cli.grading.grade.setup import GradeSetup
 from votesync_cli.grading.grade.trial import TrialMessage
-from votesync_cli.printed_errors import EXCERPT_LINES, excerpt_output
+from votesync_cli.support.printed_errors import EXCERPT_LINES, excerpt_output
 
 BLOCK = b"Container 0 \nMensagem: client c0 time: 7 - message: 1\n"
 UNCAUGHT = "Exception in thread Thread-1 (serve):"

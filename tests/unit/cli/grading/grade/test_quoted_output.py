@@ -9,7 +9,7 @@ from votesync_cli.evidence.votelog.activity import PrintedLine
 from votesync_cli.evidence.votelog.node_output import NodeOutput
 from votesync_cli.grading.grade.contract_rules import Exchange, judge_exchange
 from votesync_cli.grading.grade.failure_report import describe_violation
-from votesync_cli.printed_errors import ERROR_LINES
+from votesync_cli.support.printed_errors import ERROR_LINES
 
 THREAD_ERROR = ("Exception in thread Thread-1:", "Traceback (most recent call last):", '  File "node.py"', "KeyError: 'x'")
 

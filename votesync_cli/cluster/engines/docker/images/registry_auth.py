@@ -14,8 +14,8 @@ from docker.auth import INDEX_NAME, AuthConfig
 from docker.credentials import StoreError
 from docker.errors import DockerException
 
-from votesync_cli.debug_log import TimedAction, is_debugging, log_suppressed_error
-from votesync_cli.progress import print_note
+from votesync_cli.output.progress import print_note
+from votesync_cli.support.debug_log import TimedAction, is_debugging, log_suppressed_error
 
 # A helper may also print invalid JSON, or JSON of an unexpected shape.
 _HELPER_ERRORS = (DockerException, StoreError, ValueError, LookupError, TypeError, AttributeError)

@@ -13,8 +13,8 @@ from tests.support.posix import needs_posix_paths, needs_symlinks
 from votesync_cli.cluster.project.compose.file import load
 from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.services import DERIVED_FIELDS
-from votesync_cli.durations import parse_duration
 from votesync_cli.errors import ComposeFileError, VotesyncError
+from votesync_cli.support.durations import parse_duration
 
 RECORDED = json.loads(ANSWERS.read_text("utf-8"))
 POSIX_CASES = {"COMPOSE_FILE", "a volume in the home directory"}  # Windows has another separator, and ignores HOME

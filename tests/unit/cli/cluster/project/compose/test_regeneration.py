@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from votesync_cli.advice import ProjectFlags, advise_for, format_command_line
 from votesync_cli.cluster.project.compose.file import render
 from votesync_cli.cluster.project.compose.regeneration import advise_on_invalid_line
 from votesync_cli.cluster.project.spec import ClusterSpec
+from votesync_cli.output.advice import ProjectFlags, advise_for, format_command_line
 
 HERE = Path("compose.yml")
 

@@ -4,7 +4,7 @@ import os
 import sys
 import termios
 
-from votesync_cli.progress import show_status_line
+from votesync_cli.output.progress import show_status_line
 
 
 def test_chinese_text_is_cut_by_its_columns(monkeypatch):

@@ -9,9 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from tests.support.posix import needs_posix_paths
-from votesync_cli.advice import ProjectFlags, add_project_flags, advise_for, format_command, format_command_line
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.wrapping import wrap_line
+from votesync_cli.output.advice import ProjectFlags, add_project_flags, advise_for, format_command, format_command_line
+from votesync_cli.output.wrapping import wrap_line
 
 LAB = ProjectFlags("lab", Path("compose.yml"), "local")
 OPTIONS = "-p lab --file compose.yml --engine local"

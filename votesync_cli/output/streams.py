@@ -13,7 +13,7 @@ import select
 import sys
 from typing import Any
 
-from votesync_cli import system
+from votesync_cli.support import system
 
 # Names of codec error handlers.
 ASCII_ERRORS = "votesync.ascii"

@@ -5,9 +5,9 @@ import re
 import sys
 import textwrap
 
-from votesync_cli.advice import COMMAND_PATTERN
-from votesync_cli.debug_log import suppress_and_log
-from votesync_cli.escapes import escape_codes
+from votesync_cli.output.advice import COMMAND_PATTERN
+from votesync_cli.output.escapes import escape_codes
+from votesync_cli.support.debug_log import suppress_and_log
 
 _JOINER = "\0"  # stands for a space at which no line may end
 _WORD = r"""(?:'[^']*'|"[^"]*"|\S)+"""

@@ -17,7 +17,7 @@ from typing import TextIO
 
 from node_runtime.file_system import REFUSAL_ERRORS, UNSUPPORTED_ERRORS, ignore_refusal
 from node_runtime.platform import IS_POSIX, STOP_SIGNALS, full_fsync, is_readable
-from votesync_cli.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 
 EOF_KEYS = "Ctrl-D" if IS_POSIX else "Ctrl-Z and Enter"  # the keys that end input on a terminal
 # For advice. Overwriting leaves a file its owner and its mounts, unless it cannot be written; copying keeps the source's mode.

@@ -12,10 +12,10 @@ from docker.errors import NotFound
 
 from tests.support.cli import votesync
 from votesync_cli.cluster.engines.docker.logged_client import LoggedClient, describe_url
-from votesync_cli.debug_log import hold_debug_log, suppress_and_log
 from votesync_cli.global_options import GlobalOptions
-from votesync_cli.programs import command_output, run_program, start_program
-from votesync_cli.progress import is_progress_on_terminal
+from votesync_cli.output.progress import is_progress_on_terminal
+from votesync_cli.support.debug_log import hold_debug_log, suppress_and_log
+from votesync_cli.support.programs import command_output, run_program, start_program
 
 SECRET = "planted"
 HEX = "0123456789abcdef" * 4

@@ -10,7 +10,7 @@ from functools import cache
 from pathlib import Path
 from typing import Any
 
-from votesync_cli.debug_log import TimedAction, is_debugging, mask_unknown_words, suppress_and_log
+from votesync_cli.support.debug_log import TimedAction, is_debugging, mask_unknown_words, suppress_and_log
 
 COMPOSE_COMMANDS = (("docker", "compose"), ("docker-compose",))
 _COMPOSE_LOCK = threading.Lock()  # a second thread waits for the answer of the first

@@ -3,7 +3,7 @@
 import pytest
 
 from votesync_cli.evidence.votelog.cluster_state import ClusterState, NodeState
-from votesync_cli.majority import count_majority, count_minority, includes_majority, is_majority
+from votesync_cli.support.majority import count_majority, count_minority, includes_majority, is_majority
 
 
 @pytest.mark.parametrize(

@@ -15,8 +15,8 @@ from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from votesync_cli import system
-from votesync_cli.programs import find_compose
+from votesync_cli.support import system
+from votesync_cli.support.programs import find_compose
 
 # A suggested command in a text: in backticks, or from a colon or an indentation to the end of the line or a wide gap.
 COMMAND_PATTERN = re.compile(r"`votesync [^`]+`|(?:(?<=: )|(?<=  ))votesync(?: \S+)+")

@@ -11,9 +11,9 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Literal, NamedTuple, TypeVar
 
-from votesync_cli.debug_log import is_debugging, suppress_and_log
-from votesync_cli.escapes import escape_codes
-from votesync_cli.wrapping import format_for_stderr
+from votesync_cli.output.escapes import escape_codes
+from votesync_cli.output.wrapping import format_for_stderr
+from votesync_cli.support.debug_log import is_debugging, suppress_and_log
 
 T = TypeVar("T")
 
