@@ -27,8 +27,8 @@ from votesync_cli.output.wrapping import wrap_line
 from votesync_cli.sections.reader import read_sections
 from votesync_cli.support.durations import parse_duration
 from votesync_cli.support.printed_errors import excerpt_output, find_error, find_main_error
-from votesync_cli.verify.history import read_histories
-from votesync_cli.verify.normalize import normalized_file
+from votesync_cli.verify.readers.history import read_histories
+from votesync_cli.verify.readers.normalize import normalized_file
 
 
 def find_costly_match(use):

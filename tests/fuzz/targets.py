@@ -31,8 +31,8 @@ from tests.support.formats import decode_frame, messages_of
 from tests.support.growth import limit_processor_time
 from votesync_cli.chaos.fault_parser import parse_fault
 from votesync_cli.errors import UsageError
-from votesync_cli.verify.reader import BlockBatch, FileEnd, read_blocks
-from votesync_cli.verify.vote_evidence import load_votes
+from votesync_cli.verify.readers.reader import BlockBatch, FileEnd, read_blocks
+from votesync_cli.verify.readers.vote_evidence import load_votes
 
 TAG = b"cluster1"
 _ENVIRONMENT = {"ID": "0", "PEERS": "0=127.0.0.1:6000,1=127.0.0.1:6001,2=127.0.0.1:6002", "FAULTS": "1"}

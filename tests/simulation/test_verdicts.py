@@ -63,28 +63,32 @@ class Mutant(NamedTuple):
 
 MUTANTS = {
     "a round without a ballot is a violation": Mutant(
-        1, "rules_votes.py", "self._uncovered_lines.append(first)", "return 'was not voted on'"
+        1, "rules/votes.py", "self._uncovered_lines.append(first)", "return 'was not voted on'"
     ),
     "a line that is read twice is a second grant": Mutant(
-        1, "vote_evidence.py", "setdefault(key, granted) != granted", "setdefault(key, granted) is not granted"
+        1, "readers/vote_evidence.py", "setdefault(key, granted) != granted", "setdefault(key, granted) is not granted"
     ),
-    "a finished history covers its whole session": Mutant(1, "matching.py", "return self.history.is_exclusive and ", "return "),
-    "line numbers of a history are ignored": Mutant(1, "history.py", "if number != self._line and", "if False and"),
-    "a missing journal counts as a whole one": Mutant(1, "rules_journal.py", "if not voters <= whole:", "if False:"),
+    "a finished history covers its whole session": Mutant(
+        1, "rules/matching.py", "return self.history.is_exclusive and ", "return "
+    ),
+    "line numbers of a history are ignored": Mutant(1, "readers/history.py", "if number != self._line and", "if False and"),
+    "a missing journal counts as a whole one": Mutant(1, "rules/journal.py", "if not voters <= whole:", "if False:"),
     "a damaged journal is taken for a short one": Mutant(
-        2, "rules_journal.py", "if journal.damage]\n        damaged_evidence", "if False]\n        damaged_evidence"
+        2, "rules/journal.py", "if journal.damage]\n        damaged_evidence", "if False]\n        damaged_evidence"
     ),
     "bytes after the last decided round are accepted": Mutant(
-        2, "rules_journal.py", "self._check_undecided(last + 1, end)", "pass"
+        2, "rules/journal.py", "self._check_undecided(last + 1, end)", "pass"
     ),
     "a second start forgets the evidence before it": Mutant(
         3,
-        "vote_evidence.py",
+        "readers/vote_evidence.py",
         "            newest.on_start(event)\n",
         "            evidence = VoteIndex() if event['node'] in newest.first_round_times else evidence\n",
     ),
-    "a single change gets no diagnosis": Mutant(4, "diagnosis.py", "is None or not found:", "is None or len(found) < 2:"),
-    "changes are only counted": Mutant(4, "changes.py", "if len(gaps) > _MAX_GAPS:", "if gaps:"),
+    "a single change gets no diagnosis": Mutant(
+        4, "diagnosis/causes.py", "is None or not found:", "is None or len(found) < 2:"
+    ),
+    "changes are only counted": Mutant(4, "diagnosis/changes.py", "if len(gaps) > _MAX_GAPS:", "if gaps:"),
 }
 
 

@@ -3,8 +3,8 @@
 from pathlib import Path
 
 from node_runtime.protocol.blocks import SEPARATOR
-from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.readers.history import read_histories
+from votesync_cli.verify.rules.check import Evidence, check
 from votesync_cli.verify.verdict import CheckedFile
 
 

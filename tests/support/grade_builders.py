@@ -5,8 +5,8 @@ from dataclasses import replace
 from node_runtime.protocol.blocks import SEPARATOR, native_block
 from tests.support.verify_builders import write_history
 from votesync_cli.grading.grade.trial import Trial, TrialMessage, read_all_blocks
-from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.readers.history import read_histories
+from votesync_cli.verify.rules.check import Evidence, check
 
 SECOND = 1_000_000
 

@@ -24,9 +24,9 @@ from votesync_cli.grading.grade.judge import Grade, PromiseGrade
 from votesync_cli.grading.grade.promises import PROMISES
 from votesync_cli.operations.sending.lines import describe_replies
 from votesync_cli.result import CommandResult, Result, Said
-from votesync_cli.verify.judge import judge_run
-from votesync_cli.verify.run_facts import RunFacts, RunState, summarize_file
-from votesync_cli.verify.self_test import DamageTrial, trial_table
+from votesync_cli.verify.result.judge import judge_run
+from votesync_cli.verify.result.run_facts import RunFacts, RunState, summarize_file
+from votesync_cli.verify.rules.self_test import DamageTrial, trial_table
 from votesync_cli.verify.verdict import CheckedFile, Counterexample, Place, Report, Status, Verdict
 from votesync_cli.views.bench.figures import build_bench_result
 from votesync_cli.views.start_summary import describe_plan

@@ -3,9 +3,9 @@
 from dataclasses import replace
 
 from votesync_cli.verify.finding import Code, on_run
-from votesync_cli.verify.judge import judge_run
-from votesync_cli.verify.mistakes import suspect_loss
-from votesync_cli.verify.run_facts import RunFacts, RunState, summarize_file
+from votesync_cli.verify.result.judge import judge_run
+from votesync_cli.verify.result.run_facts import RunFacts, RunState, summarize_file
+from votesync_cli.verify.rules.mistakes import suspect_loss
 from votesync_cli.verify.verdict import CheckedFile, Counterexample, Coverage, Place, Status, Verdict
 
 PASSED = Verdict("order", Status.PASS, "")

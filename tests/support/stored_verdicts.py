@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from votesync_cli.evidence.runs.verdicts import update_verdict
 from votesync_cli.grading.grade.run_store import make_failure_row, save_failures
-from votesync_cli.verify.stored_facts import ChaosFacts, StoredFacts, TurnCount
+from votesync_cli.verify.result.stored_facts import ChaosFacts, StoredFacts, TurnCount
 
 
 def store_failure(directory, rule, what, **totals):

@@ -7,11 +7,11 @@ from pathlib import Path
 from typing import Any
 
 from node_runtime.protocol.blocks import SEPARATOR, native_body, render_block
-from votesync_cli.verify.check import Evidence, check
 from votesync_cli.verify.finding import Step
-from votesync_cli.verify.history import read_histories
-from votesync_cli.verify.judge import judge_run
-from votesync_cli.verify.run_facts import RunFacts, RunState, summarize_file
+from votesync_cli.verify.readers.history import read_histories
+from votesync_cli.verify.result.judge import judge_run
+from votesync_cli.verify.result.run_facts import RunFacts, RunState, summarize_file
+from votesync_cli.verify.rules.check import Evidence, check
 from votesync_cli.verify.verdict import CheckedFile, Report, Status, Verdict
 
 Row = tuple[int, str, int, str]  # node, session, time, text

@@ -7,7 +7,7 @@ from itertools import chain
 from node_runtime.protocol.votelog import Event, encode
 from tests.support.run_builders import FakeCluster
 from tests.support.verify_builders import Row
-from votesync_cli.verify.vote_evidence import VoteIndex, load_votes
+from votesync_cli.verify.readers.vote_evidence import VoteIndex, load_votes
 
 NODES = 5
 Logs = dict[int, list[Event]]

@@ -12,12 +12,12 @@ from votesync_cli.evidence.reading.missing_file import describe_other_files
 from votesync_cli.output.advice import format_command, format_command_line, format_fresh_chaos
 from votesync_cli.result import PagePart, Quote
 from votesync_cli.sections.reader import find_overlaps
-from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.finding import Code, Step
 from votesync_cli.verify.next_step import format_next_step
-from votesync_cli.verify.quoting import printable_text
-from votesync_cli.verify.run_facts import FileFacts
-from votesync_cli.verify.stored_facts import ChaosFacts
+from votesync_cli.verify.readers.quoting import printable_text
+from votesync_cli.verify.result.run_facts import FileFacts
+from votesync_cli.verify.result.stored_facts import ChaosFacts
+from votesync_cli.verify.rules.check import Evidence
 from votesync_cli.verify.verdict import Report, show_finding_lines
 from votesync_cli.verify.wording import capitalize
 

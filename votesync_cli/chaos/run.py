@@ -39,10 +39,10 @@ from votesync_cli.output.progress import print_progress, print_warning, show_sta
 from votesync_cli.result import PagePart
 from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.support.system import treat_termination_as_interrupt
-from votesync_cli.verify.check import Evidence
 from votesync_cli.verify.finding import Code, Findings, on_run
-from votesync_cli.verify.run_facts import FileFacts
-from votesync_cli.verify.stored_facts import ChaosFacts, Ending
+from votesync_cli.verify.result.run_facts import FileFacts
+from votesync_cli.verify.result.stored_facts import ChaosFacts, Ending
+from votesync_cli.verify.rules.check import Evidence
 
 _CHECK_INTERVAL_S = 3.0  # between two checks for services that have ended
 _POLL_S = 0.1  # between two looks at the effects of the faults

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from votesync_cli.result import plural
-from votesync_cli.verify.run_facts import FileFacts
-from votesync_cli.verify.stored_facts import STILL_WRITING, ChaosFacts
+from votesync_cli.verify.result.run_facts import FileFacts
+from votesync_cli.verify.result.stored_facts import STILL_WRITING, ChaosFacts
 
 MIN_MESSAGES = 10  # of each client
 

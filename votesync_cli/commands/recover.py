@@ -45,7 +45,7 @@ from votesync_cli.output.advice import format_command
 from votesync_cli.output.progress import print_progress, print_warning
 from votesync_cli.result import CommandResult, PagePart, Table, plural
 from votesync_cli.support.jsonlines import pick_attributes
-from votesync_cli.verify.quoting import printable_text
+from votesync_cli.verify.readers.quoting import printable_text
 
 _REASONS = {
     Basis.CHECKSUM: "A checksum confirms the other version.",

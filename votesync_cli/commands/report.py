@@ -32,8 +32,8 @@ from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
 from votesync_cli.operations.verification import CheckOptions, check_run
 from votesync_cli.output.advice import format_command
 from votesync_cli.result import CommandResult
-from votesync_cli.verify.history import Histories
-from votesync_cli.verify.unanswered import find_unanswered
+from votesync_cli.verify.readers.history import Histories
+from votesync_cli.verify.readers.unanswered import find_unanswered
 from votesync_cli.verify.verdict import Report
 from votesync_cli.views.report.clients import ClientSummary, find_client_clock_zero, read_overtaking, summarize_clients
 from votesync_cli.views.report.markdown import render_markdown

@@ -22,8 +22,8 @@ from votesync_cli.evidence.votelog.sampling import Sampler
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.output.streams import stop_if_output_is_closed
 from votesync_cli.result import CommandResult
-from votesync_cli.verify.history import read_histories
-from votesync_cli.verify.unanswered import find_unanswered
+from votesync_cli.verify.readers.history import read_histories
+from votesync_cli.verify.readers.unanswered import find_unanswered
 from votesync_cli.views.top.custom_writer import build_custom_who_result
 from votesync_cli.views.top.snapshot import ClusterSnapshot, RoundMeter, build_who_result
 from votesync_cli.views.top.watch import HISTORY_SECONDS, ClusterControls, take_cluster_snapshot

@@ -24,9 +24,9 @@ from votesync_cli.operations.run_outcome import conclude_run
 from votesync_cli.operations.verification import CheckOptions, check_run, open_checked_text, verify_run
 from votesync_cli.output.advice import advise_for, format_command, quote_word
 from votesync_cli.result import CommandResult
-from votesync_cli.verify import self_test as selftest
 from votesync_cli.verify.decision import decide
 from votesync_cli.verify.finding import Code, Question, on_run
+from votesync_cli.verify.rules import self_test as selftest
 from votesync_cli.verify.verdict import Report
 
 PROGRESS_MIN_SIZE = 32 * 1024 * 1024  # bytes; checking a smaller file shows no progress

@@ -36,8 +36,8 @@ from votesync_cli.output.advice import format_command
 from votesync_cli.output.progress import print_progress, show_status_line
 from votesync_cli.verify.decision import Result
 from votesync_cli.verify.finding import Code, Step, on_run
-from votesync_cli.verify.run_facts import summarize_file
-from votesync_cli.verify.stored_facts import ChaosFacts, Ending
+from votesync_cli.verify.result.run_facts import summarize_file
+from votesync_cli.verify.result.stored_facts import ChaosFacts, Ending
 from votesync_cli.verify.verdict import Report, show_answers
 
 

@@ -52,7 +52,7 @@ from votesync_cli.output.progress import (
 )
 from votesync_cli.result import PagePart, plural
 from votesync_cli.support.system import treat_termination_as_interrupt
-from votesync_cli.verify.stored_facts import ChaosFacts
+from votesync_cli.verify.result.stored_facts import ChaosFacts
 from votesync_cli.verify.verdict import CheckedFile
 
 DEFAULT_SECONDS = 60.0

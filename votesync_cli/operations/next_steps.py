@@ -11,10 +11,10 @@ from votesync_cli.evidence.reading.missing_file import advise_on_missing_output,
 from votesync_cli.evidence.reading.stall import is_running_client
 from votesync_cli.output.advice import advise_fresh_start, format_command, format_command_line, quote_word
 from votesync_cli.verify.finding import Step
-from votesync_cli.verify.message_count import count_added
 from votesync_cli.verify.next_step import format_next_step
-from votesync_cli.verify.questions import has_run_ended
-from votesync_cli.verify.run_facts import RunFacts
+from votesync_cli.verify.result.message_count import count_added
+from votesync_cli.verify.result.questions import has_run_ended
+from votesync_cli.verify.result.run_facts import RunFacts
 
 _OPEN_STEPS = (Step.START, Step.WAIT, Step.LOOK, Step.WRITE, Step.TEST, Step.SLOW_TEST)  # each INCONCLUSIVE has one of these
 

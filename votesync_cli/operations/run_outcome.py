@@ -44,10 +44,10 @@ from votesync_cli.output.advice import format_command, get_project_flags
 from votesync_cli.result import plural
 from votesync_cli.verify.decision import Result
 from votesync_cli.verify.finding import Code, Step
-from votesync_cli.verify.judge import judge_run
-from votesync_cli.verify.message_count import describe_shortfall
-from votesync_cli.verify.run_facts import FileFacts, RunFacts, RunState, summarize_file
-from votesync_cli.verify.stored_facts import STILL_WRITING, ChaosFacts, FileState, StoredFacts, TurnCount
+from votesync_cli.verify.result.judge import judge_run
+from votesync_cli.verify.result.message_count import describe_shortfall
+from votesync_cli.verify.result.run_facts import FileFacts, RunFacts, RunState, summarize_file
+from votesync_cli.verify.result.stored_facts import STILL_WRITING, ChaosFacts, FileState, StoredFacts, TurnCount
 from votesync_cli.verify.verdict import CheckedFile, Report, Status, Verdict
 
 _MOMENTARY = (Code.CANNOT_WRITE, Code.STILL_RUNNING, Code.UNANSWERED, Code.STALE_COPY)  # they can end without a trace

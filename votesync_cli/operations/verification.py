@@ -30,9 +30,9 @@ from votesync_cli.operations.next_steps import Request
 from votesync_cli.operations.run_outcome import conclude_run
 from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
 from votesync_cli.result import shorten_path
-from votesync_cli.verify.edited_source import explain_failure
+from votesync_cli.verify.diagnosis.edited_source import explain_failure
 from votesync_cli.verify.next_step import format_next_step
-from votesync_cli.verify.normalize import normalized_file
+from votesync_cli.verify.readers.normalize import normalized_file
 from votesync_cli.verify.verdict import Report
 
 # It is called with the size of a file. It yields a function that is told how many bytes are checked, or None to show nothing.

@@ -15,8 +15,8 @@ from tests.support.example_nodes import EXAMPLES, environment
 from tests.support.ports import free_ports
 from tests.support.verify_builders import blocks
 from tests.support.waiting import LIMIT
-from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.readers.history import read_histories
+from votesync_cli.verify.rules.check import Evidence, check
 
 NODES = 3
 

@@ -21,8 +21,8 @@ from tests.support.files import find_files
 from tests.support.ports import free_ports
 from tests.support.session_client import SessionClient
 from tests.support.waiting import eventually, run
-from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.readers.history import read_histories
+from votesync_cli.verify.rules.check import Evidence, check
 from votesync_cli.verify.verdict import CheckedFile
 
 SOUND = ("central_lock", "token_ring", "ricart_agrawala", "maekawa")

@@ -11,7 +11,7 @@ from node_runtime.disk.storage import OsStorage
 from tests.e2e.faults.trio import MESSAGES, VICTIM, Trio
 from tests.support.long import mostly_long
 from tests.support.waiting import until
-from votesync_cli.verify.check import Evidence, check
+from votesync_cli.verify.rules.check import Evidence, check
 
 Damage = Callable[[bytearray, list[tuple[int, int]], int], None]
 

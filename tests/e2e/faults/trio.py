@@ -11,8 +11,8 @@ from pathlib import Path
 from node_runtime.protocol.config import format_peers
 from tests.support.nodes import ROOT, Nodes
 from tests.support.waiting import LIMIT, until
-from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.readers.history import read_histories
+from votesync_cli.verify.rules.check import Evidence, check
 from votesync_cli.verify.verdict import Status
 
 VICTIM = 0

@@ -15,8 +15,8 @@ from tests.e2e.workspace import Workspace
 from tests.support.ports import free_port
 from tests.support.waiting import LIMIT, until
 from votesync_cli.cluster.engines.local.engine import LocalEngine
-from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.readers.history import read_histories
+from votesync_cli.verify.rules.check import Evidence, check
 from votesync_cli.verify.verdict import Status
 
 _BLOCK = re.compile(rb"Container (\d+) \nMensagem: client (\S+) time: (\d+) - message: (\d+)\n")

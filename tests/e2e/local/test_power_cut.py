@@ -15,7 +15,7 @@ from node_runtime.client.history import History
 from tests.e2e.local.cluster import Cluster
 from tests.support.long import mostly_long
 from tests.support.ports import free_port
-from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.readers.history import read_histories
 
 
 @pytest.fixture

@@ -19,11 +19,11 @@ from random import Random
 from tests.simulation.checkers import Violation
 from tests.simulation.verdicts import changes
 from tests.simulation.verdicts.recording import Recording, Run, draw_plan, record
-from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.diagnosis import diagnose
-from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.diagnosis.causes import diagnose
+from votesync_cli.verify.readers.history import read_histories
+from votesync_cli.verify.readers.vote_evidence import load_votes
+from votesync_cli.verify.rules.check import Evidence, check
 from votesync_cli.verify.verdict import CheckedFile, Status
-from votesync_cli.verify.vote_evidence import load_votes
 
 MIN_EXACT_SHARE = 0.9  # of the diagnoses with complete evidence
 MIN_SAMPLE = 1000  # in fewer diagnoses, the share of exceptions depends too much on the seeds

@@ -9,7 +9,7 @@ from node_runtime.event_log import EventLog
 from node_runtime.protocol import votelog
 from tests.scenarios.harness import single_node
 from votesync_cli.evidence.votelog.events import LogReader
-from votesync_cli.verify.vote_evidence import decode_event
+from votesync_cli.verify.readers.vote_evidence import decode_event
 
 
 def log_event(name, **fields):

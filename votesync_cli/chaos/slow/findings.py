@@ -12,7 +12,7 @@ from votesync_cli.chaos.slow.machine import TwoWriters
 from votesync_cli.cluster.engines.base import LogLine
 from votesync_cli.output.escapes import escape_codes
 from votesync_cli.result import plural
-from votesync_cli.verify.quoting import printable_text
+from votesync_cli.verify.readers.quoting import printable_text
 
 _AFTERMATH_S = 1.0  # after a delay, in which the nodes catch up
 _LONG_DELAY_S = 1.0

@@ -19,8 +19,8 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.result import plural
 from votesync_cli.sections.reader import CriticalSection
 from votesync_cli.verify.finding import Code, Finding, on_writers
-from votesync_cli.verify.quoting import join_names
-from votesync_cli.verify.stored_facts import STILL_WRITING, ChaosFacts, Ending
+from votesync_cli.verify.readers.quoting import join_names
+from votesync_cli.verify.result.stored_facts import STILL_WRITING, ChaosFacts, Ending
 from votesync_cli.verify.wording import make_clause
 
 _LAST_STEPS = "The last steps of the two nodes were:"

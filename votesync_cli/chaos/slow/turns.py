@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 
 from votesync_cli.chaos.slow.accesses import TURN_GAP_S, Arrived, Done, Program
-from votesync_cli.verify.stored_facts import TurnCount
+from votesync_cli.verify.result.stored_facts import TurnCount
 
 _LONGEST_BURST_S = 1.0  # of writes without a gap that are taken for one turn
 

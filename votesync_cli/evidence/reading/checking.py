@@ -31,17 +31,17 @@ from votesync_cli.evidence.runs.logs import ClusterLogs
 from votesync_cli.result import plural
 from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.unanswered_message import UnansweredMessage
-from votesync_cli.verify.check import Evidence, check, check_missing
-from votesync_cli.verify.client_starts import ClientStart, ClientStarts
-from votesync_cli.verify.history import Histories, read_histories
-from votesync_cli.verify.own_votes import select_own_votes
 from votesync_cli.verify.promises import RULES, VOTES
-from votesync_cli.verify.reader import BlockBatch
-from votesync_cli.verify.rules_journal import JournalChecker, KnownFile, find_journal_dirs
-from votesync_cli.verify.stored_facts import BrokenRule
-from votesync_cli.verify.unanswered import drop_written, find_unanswered
+from votesync_cli.verify.readers.client_starts import ClientStart, ClientStarts
+from votesync_cli.verify.readers.history import Histories, read_histories
+from votesync_cli.verify.readers.own_votes import select_own_votes
+from votesync_cli.verify.readers.reader import BlockBatch
+from votesync_cli.verify.readers.unanswered import drop_written, find_unanswered
+from votesync_cli.verify.readers.vote_evidence import VoteIndex, load_votes
+from votesync_cli.verify.result.stored_facts import BrokenRule
+from votesync_cli.verify.rules.check import Evidence, check, check_missing
+from votesync_cli.verify.rules.journal import JournalChecker, KnownFile, find_journal_dirs
 from votesync_cli.verify.verdict import CheckedFile, Status, Verdict, diagnose_violations
-from votesync_cli.verify.vote_evidence import VoteIndex, load_votes
 
 _RULES_OF_THE_MOMENT = ("framing", "complete")  # a file may break them while it is written, or until it is declared
 _MIN_FREE_BYTES = 4096

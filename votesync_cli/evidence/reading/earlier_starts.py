@@ -9,9 +9,9 @@ from votesync_cli.evidence.runs.file_copies import describe_old_file
 from votesync_cli.evidence.runs.recorded_services import has_other_nodes
 from votesync_cli.evidence.runs.store import RUN_FILE
 from votesync_cli.sections.reader import find_overlaps
-from votesync_cli.verify.check import Evidence
-from votesync_cli.verify.quoting import count_lines
-from votesync_cli.verify.reader import BlockBatch, read_blocks
+from votesync_cli.verify.readers.quoting import count_lines
+from votesync_cli.verify.readers.reader import BlockBatch, read_blocks
+from votesync_cli.verify.rules.check import Evidence
 from votesync_cli.verify.verdict import CheckedFile, Verdict
 
 _CLOCK_TOLERANCE = 2.0  # seconds between the times of an engine and those of files

@@ -11,8 +11,8 @@ from node_runtime.file_system import file_size
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.evidence.reading.file_cursor import FileCursor
 from votesync_cli.support.debug_log import suppress_and_log
-from votesync_cli.verify.quoting import printable_text
-from votesync_cli.verify.reader import BlockBatch, read_blocks
+from votesync_cli.verify.readers.quoting import printable_text
+from votesync_cli.verify.readers.reader import BlockBatch, read_blocks
 
 _MESSAGE_START = b"\nMensagem:"
 _ROUND_BYTES = 1024 * 1024  # in which the last separator is looked for

@@ -12,8 +12,8 @@ from votesync_cli.cluster.project.services import NodeKind
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.support.printed_errors import escape_for_terminal
 from votesync_cli.verify.finding import Code, Findings, on_run
-from votesync_cli.verify.quoting import join_names
-from votesync_cli.verify.stored_facts import ChaosFacts
+from votesync_cli.verify.readers.quoting import join_names
+from votesync_cli.verify.result.stored_facts import ChaosFacts
 
 _KILLED = 137
 _ENGINE_RESTARTED = 255  # Docker gives this code to the containers that ran when the machine lost its power

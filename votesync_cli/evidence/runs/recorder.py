@@ -152,7 +152,7 @@ def _measure_written_size(project: ComposeProject) -> int:
     recorded_size = (runs[-1].size or 0) if runs else 0
     if size >= recorded_size:
         return size
-    from votesync_cli.verify.rules_journal import JournalChecker, KnownFile  # slow to import, and rarely needed
+    from votesync_cli.verify.rules.journal import JournalChecker, KnownFile  # slow to import, and rarely needed
 
     with tempfile.TemporaryFile() as empty:
         journals = JournalChecker(empty, [node.data_dir for node in project.nodes if node.data_dir], KnownFile(0))

@@ -21,7 +21,7 @@ from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.support.jsonlines import pick_attributes
 from votesync_cli.verify.decision import Conclusion, read_conclusion
 from votesync_cli.verify.finding import Code
-from votesync_cli.verify.stored_facts import StoredFacts
+from votesync_cli.verify.result.stored_facts import StoredFacts
 
 Row = dict[str, Any]  # a line that `verify` or `chaos` prints with --json
 

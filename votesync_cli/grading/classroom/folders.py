@@ -19,7 +19,7 @@ from votesync_cli.grading.classroom.tar_check import check_tar
 from votesync_cli.output.escapes import escape_text
 from votesync_cli.output.progress import print_warning
 from votesync_cli.support.debug_log import suppress_and_log
-from votesync_cli.verify.quoting import join_names
+from votesync_cli.verify.readers.quoting import join_names
 
 MAX_UNPACKED_BYTES = 1 << 30
 _ARCHIVE_ENDINGS = (".zip", ".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tar.xz", ".rar", ".7z")

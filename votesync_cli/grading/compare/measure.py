@@ -13,7 +13,7 @@ from votesync_cli.grading.compare.results import Contender, Cost
 from votesync_cli.grading.grade.reader import FileWatcher
 from votesync_cli.lab.testbed import TemporaryCluster
 from votesync_cli.output.advice import format_command
-from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.readers.history import read_histories
 from votesync_cli.views.report.clients import read_overtaking, summarize_clients
 from votesync_cli.views.stats import compute_distribution, jain_index
 

@@ -15,7 +15,7 @@ from votesync_cli.grading.grade.scenarios import RAFT_BUGS, SCENARIOS, list_scen
 from votesync_cli.grading.grade.setup import GradeSetup
 from votesync_cli.verify.decision import Result
 from votesync_cli.verify.finding import Code, Reply
-from votesync_cli.verify.quoting import join_names
+from votesync_cli.verify.readers.quoting import join_names
 
 CONTRACT = "contract"  # the name of the check that precedes the scenarios
 SILENT_NODES_NOTE = "The nodes never exchanged a message over the addresses in PEERS, so their coordination was not tested."

@@ -15,7 +15,7 @@ from votesync_cli.grading.grade.scenarios import SCENARIOS
 from votesync_cli.grading.grade.setup import DEFAULT_NODES, DEFAULT_TIMEOUT, GradeSetup
 from votesync_cli.output.advice import format_command_line, quote_word
 from votesync_cli.result import FileContent, PagePart, Quote, Table, plural
-from votesync_cli.verify.quoting import join_names as list_of
+from votesync_cli.verify.readers.quoting import join_names as list_of
 
 CONTRACT_TITLE = "The node keeps the contract"
 

@@ -19,7 +19,7 @@ from votesync_cli.grading.grade.promises import RULES
 from votesync_cli.lab.testbed import TemporaryCluster
 from votesync_cli.verify.decision import decide
 from votesync_cli.verify.finding import Finding
-from votesync_cli.verify.stored_facts import BrokenRule, StoredFacts
+from votesync_cli.verify.result.stored_facts import BrokenRule, StoredFacts
 from votesync_cli.verify.verdict import Report
 
 

@@ -13,8 +13,8 @@ from votesync_cli.evidence.votelog.node_output import NodeOutput
 from votesync_cli.grading.grade.setup import DEFAULT_NODES, Protocol
 from votesync_cli.grading.grade.stall import PeerLog
 from votesync_cli.sections.reader import CriticalSection
-from votesync_cli.verify.quoting import locate_block
-from votesync_cli.verify.reader import BlockBatch, read_blocks
+from votesync_cli.verify.readers.quoting import locate_block
+from votesync_cli.verify.readers.reader import BlockBatch, read_blocks
 from votesync_cli.verify.verdict import Place, Report
 
 

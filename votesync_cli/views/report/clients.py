@@ -15,8 +15,8 @@ from typing import NamedTuple
 
 from votesync_cli.evidence.votelog.clocks import Clocks
 from votesync_cli.evidence.votelog.recording import clock_offset, session_sort_key
-from votesync_cli.verify.history import NEVER, Histories, SessionHistory
-from votesync_cli.verify.reader import BlockBatch, read_blocks
+from votesync_cli.verify.readers.history import NEVER, Histories, SessionHistory
+from votesync_cli.verify.readers.reader import BlockBatch, read_blocks
 from votesync_cli.views.stats import Distribution, compute_distribution, count_inversions
 
 _SendTimes = Mapping[bytes, Sequence[int]]  # by session

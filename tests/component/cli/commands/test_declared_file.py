@@ -30,7 +30,7 @@ from votesync_cli.operations.run_outcome import conclude_run
 from votesync_cli.operations.saving import create_service_files
 from votesync_cli.operations.verification import check_run
 from votesync_cli.verify.finding import Code, on_writers
-from votesync_cli.verify.stored_facts import ChaosFacts, TurnCount
+from votesync_cli.verify.result.stored_facts import ChaosFacts, TurnCount
 
 WRITER = {"image": "peer", "volumes": ["./data:/data"]}
 NODES = {"a": WRITER, "b": WRITER}

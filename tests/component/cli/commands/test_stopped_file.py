@@ -18,7 +18,7 @@ from votesync_cli.operations.next_steps import Request
 from votesync_cli.operations.run_outcome import conclude_run
 from votesync_cli.operations.verification import check_run
 from votesync_cli.verify.finding import Code, Finding, Question
-from votesync_cli.verify.stored_facts import ChaosFacts
+from votesync_cli.verify.result.stored_facts import ChaosFacts
 from votesync_cli.views.timeline.page import describe_verdict
 
 COMPOSE = "services:\n" + "".join(f"  {name}: {{image: peer, volumes: [./shared_data:/data]}}\n" for name in "ab")

@@ -10,7 +10,7 @@ from tests.support.verify_builders import file_of, good_rounds, write_histories
 from tests.support.waiting import LIMIT
 from votesync_cli.evidence.reading.checking import read_for_checker
 from votesync_cli.evidence.reading.finders import find_project_evidence
-from votesync_cli.verify.check import check
+from votesync_cli.verify.rules.check import check
 
 MORE = good_rounds(6, sessions=2)
 ROUNDS = MORE[:4]

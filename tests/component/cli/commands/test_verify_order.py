@@ -7,7 +7,7 @@ import pytest
 from node_runtime.protocol.blocks import SEPARATOR, render_block
 from tests.support.cli import votesync
 from tests.support.verify_builders import closed_round, write_output
-from votesync_cli.verify import self_test
+from votesync_cli.verify.rules import self_test
 
 START = {"ts": 1.0, "mono": 1, "node": 0, "event": "start", "term": 0, "line": 1, "nodes": 2}
 WHOLE_PARTS = b"".join(render_block(node, f"client {node} time: {time} - message: 1") for node, time in enumerate((5.9, 5.1)))

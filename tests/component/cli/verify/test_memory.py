@@ -6,8 +6,8 @@ import tracemalloc
 import pytest
 
 from tests.support.verify_builders import closed_round, write_output
-from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.normalize import normalized_file
+from votesync_cli.verify.readers.normalize import normalized_file
+from votesync_cli.verify.rules.check import Evidence, check
 
 
 @pytest.mark.parametrize("byte", [b"a", b"\n", b" "])

@@ -8,8 +8,8 @@ from node_runtime.protocol.blocks import native_block
 from node_runtime.protocol.config import LoadConfig
 from tests.support.formats import render_round
 from tests.support.permissions import mode_of, needs_modes
-from votesync_cli.verify.check import Evidence, check
-from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.readers.history import read_histories
+from votesync_cli.verify.rules.check import Evidence, check
 
 LIMIT = 20_000
 

@@ -31,7 +31,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import draft_compose_file
 from votesync_cli.operations.faults import record_fault
 from votesync_cli.operations.up.steps import previous_project
-from votesync_cli.verify.check import check
+from votesync_cli.verify.rules.check import check
 
 NOON = datetime(2026, 11, 24, 12, 0, 0, tzinfo=UTC)
 BLOCK = "Container 0 \nMensagem: client 0 time: 1 - message: 1\n" + "#" * 56 + "\n"

@@ -14,7 +14,7 @@ from votesync_cli.chaos.slow.machine import Progress, SlowTest, TwoWriters
 from votesync_cli.chaos.slow.plan import SlowPlan, draw_delays
 from votesync_cli.cluster.project.dependencies import COMPLETED, DependencyGraph
 from votesync_cli.sections.reader import CriticalSection
-from votesync_cli.verify.stored_facts import ChaosFacts
+from votesync_cli.verify.result.stored_facts import ChaosFacts
 
 PROJECT = {"output": Path("visits.log"), "node_kind": SimpleNamespace(is_built_in=False), "clients": (), "declared_file": "log"}
 

@@ -8,7 +8,7 @@ import pytest
 from votesync_cli.chaos.slow.accesses import Arrived, Done
 from votesync_cli.chaos.slow.machine import BeginDelay, Progress, Release, SlowTest
 from votesync_cli.chaos.slow.plan import SlowPlan, draw_delays
-from votesync_cli.verify.stored_facts import TurnCount
+from votesync_cli.verify.result.stored_facts import TurnCount
 
 REWRITE = "{0} read; {0} empty; {0} write"
 

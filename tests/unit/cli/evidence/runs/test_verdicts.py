@@ -11,7 +11,7 @@ from votesync_cli.evidence.reading.checking import list_new_broken_rules, recall
 from votesync_cli.evidence.reading.evidence import NO_OVERRIDES, RunEvidence
 from votesync_cli.evidence.runs.verdicts import hash_checked_bytes, read_verdict, update_verdict
 from votesync_cli.grading.grade.run_store import make_failure_row
-from votesync_cli.verify.stored_facts import BrokenRule, FileState, StoredFacts
+from votesync_cli.verify.result.stored_facts import BrokenRule, FileState, StoredFacts
 from votesync_cli.verify.verdict import CheckedFile, Counterexample, Diagnosis, Status, Verdict
 
 USERS = NodeKind("hand-written")

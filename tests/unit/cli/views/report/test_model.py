@@ -17,7 +17,7 @@ from votesync_cli.evidence.votelog.fault_history import FaultPeriod, build_fault
 from votesync_cli.evidence.votelog.incidents import list_incidents
 from votesync_cli.evidence.votelog.recording import list_commanded_downtimes, parse_manual_actions
 from votesync_cli.evidence.votelog.vote_stats import find_leadership_periods
-from votesync_cli.verify.history import read_histories
+from votesync_cli.verify.readers.history import read_histories
 from votesync_cli.views.report import tables
 from votesync_cli.views.report.clients import summarize_clients
 from votesync_cli.views.report.event_rows import manual_action_rows

@@ -1,0 +1,1 @@
+"""Finds the causes for which a file fails. Begin with `causes`."""
