@@ -17,8 +17,6 @@ For example, `commands/up` calls `operations/up`. That reads the file with `clus
 The modules beside the folders are the words that all of them use: `errors`, `result`, `progress`, `advice` and the like.
 """
 
-from __future__ import annotations
-
 from votesync.own_runtime import add_finder_if_hidden  # before any module imports `node_runtime`
 
 TYPE_CHECKING = False  # not from `typing`: Ctrl-C during that import would come before `__main__` can handle it

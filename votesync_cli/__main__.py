@@ -1,7 +1,5 @@
 """The entry point of `votesync` and `python -m votesync_cli`. It imports almost nothing until it can handle Ctrl-C."""
 
-from __future__ import annotations
-
 import gc
 import os
 import sys

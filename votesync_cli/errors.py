@@ -3,8 +3,6 @@
 The exit codes are explained in docs/reference/exit-codes.md.
 """
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections.abc import Iterable, Iterator

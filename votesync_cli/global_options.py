@@ -1,7 +1,5 @@
 """The values of the options that every command accepts."""
 
-from __future__ import annotations
-
 import os
 import sys
 from dataclasses import dataclass

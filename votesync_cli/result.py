@@ -1,7 +1,5 @@
 """The result of a command: a page for people and rows for programs. `views` draws the page; `--json` prints the rows."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """A message without an answer, as the checker and the displays read it from a client's history."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 

@@ -1,7 +1,5 @@
 """After the faults: wait until the cluster has recovered, gather the evidence, and merge it with the faults into a timeline."""
 
-from __future__ import annotations
-
 import bisect
 import json
 import time

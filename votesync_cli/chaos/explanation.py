@@ -1,7 +1,5 @@
 """The few lines with which `chaos` ends for the user's nodes: a violation, the fault before it, and what to do next."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator, Sequence
 from pathlib import Path

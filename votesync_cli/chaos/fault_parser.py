@@ -3,8 +3,6 @@
 Every node gets all requests and applies those that concern it. A delay applies at the sender, a cut at both ends.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

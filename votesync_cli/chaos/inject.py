@@ -1,7 +1,5 @@
 """Injects, lists and heals faults in the nodes' links, clocks and disks, and resolves roles such as `leader`."""
 
-from __future__ import annotations
-
 import math
 import re
 import secrets
@@ -445,7 +443,7 @@ def nodes_with_role(role: str, nodes: Sequence[NodeStatus]) -> list[int]:
             return [leader.node]
 
 
-def _ask_running(
+def _ask_running[T](
     engine: Engine, project: ComposeProject, ask: Callable[[str], T], is_healed: RuleTest | None = None
 ) -> tuple[dict[int, T], dict[str, str]]:
     """Call `ask` for each running node. Return the answers by node id, and why the others have none by service.

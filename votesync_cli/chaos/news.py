@@ -1,7 +1,5 @@
 """What `chaos` prints on a terminal while it runs: each fault once, and between them what the cluster does about it."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import textwrap

@@ -3,8 +3,6 @@
 The leader and the writer are looked up when a fault begins. All other targets are part of the plan.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from random import Random

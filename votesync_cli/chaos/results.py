@@ -1,7 +1,5 @@
 """The result of `votesync chaos`: the outcome of each planned fault, statistics, and the verdict. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from pathlib import Path

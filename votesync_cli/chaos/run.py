@@ -1,7 +1,5 @@
 """Injects planned faults into a live cluster, and always undoes them: heals links, unpauses and restarts nodes."""
 
-from __future__ import annotations
-
 import json
 import math
 import time

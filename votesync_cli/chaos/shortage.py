@@ -1,7 +1,5 @@
 """Says whether the nodes have written too little during `chaos` for a PASS, and what helps. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ This collects the times in which a message waits, or there is no leader or no ma
 count, as it does for the report.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection
 from dataclasses import dataclass, field
 

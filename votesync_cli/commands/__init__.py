@@ -1,3 +1,1 @@
 """One command per file. Each collects its inputs, calls the layers below, and returns a result. It prints only progress."""
-
-from __future__ import annotations

@@ -1,7 +1,5 @@
 """`votesync access`: one file that lets a client on any machine use the cluster."""
 
-from __future__ import annotations
-
 import json
 import os
 import stat

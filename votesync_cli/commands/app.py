@@ -1,7 +1,5 @@
 """The command line: the table of commands, the global options, and the entry point."""
 
-from __future__ import annotations
-
 import importlib
 import os
 from dataclasses import replace

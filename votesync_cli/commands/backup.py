@@ -1,7 +1,5 @@
 """`votesync backup` and `votesync restore`: save a cluster in one archive, and prepare a project from it."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path

@@ -4,8 +4,6 @@ One process next to a node (`docker exec`, or on loopback) sends the load to all
 shared file grows. For nodes in an image of the user's, that process runs on this machine.
 """
 
-from __future__ import annotations
-
 import contextlib
 import secrets
 import sys

@@ -1,7 +1,5 @@
 """`votesync chaos`: inject seeded random faults under load, heal them, wait for the cluster, and verify the file."""
 
-from __future__ import annotations
-
 import secrets
 import sys
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """`votesync completion SHELL`: the script that lets a shell complete commands, options and values."""
 
-from __future__ import annotations
-
 import os
 from pathlib import PurePath
 from typing import Annotated, Literal, get_args

@@ -3,8 +3,6 @@
 Completion must be instant, so no cluster is queried and the compose file is searched, not parsed.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Callable, Iterable

@@ -1,7 +1,5 @@
 """`votesync down`: stop and remove all services of the project; their data stays."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 from typing import Annotated

@@ -1,7 +1,5 @@
 """`votesync explain`: how a message got its position in the file."""
 
-from __future__ import annotations
-
 import re
 import sys
 from dataclasses import replace

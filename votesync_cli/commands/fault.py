@@ -4,8 +4,6 @@ The faults are injected into the nodes' own transport, so they work on every eng
 fault itself when its time is over.
 """
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

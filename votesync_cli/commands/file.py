@@ -1,7 +1,5 @@
 """`votesync file`: print the shared file, from this machine or over the network."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import sys
@@ -34,7 +32,7 @@ from votesync_cli.output.streams import stop_if_output_is_closed
 from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.support.jsonlines import pick_attributes
 
-Chunks = Generator[bytes, None, None]
+Chunks = Generator[bytes]
 
 FULL_CHUNK = 1024 * 1024  # bytes; a host sends at least this much at a time unless its copy ends
 NETWORK_TIMEOUT_S = 30.0

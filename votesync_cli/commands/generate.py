@@ -1,7 +1,5 @@
 """`votesync generate`: write the compose file without starting anything."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

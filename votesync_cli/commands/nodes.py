@@ -1,7 +1,5 @@
 """`votesync kill`, `stop`, `start`, `restart`, `pause` and `unpause`: one action on several nodes at once."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from votesync_cli.cluster.engines.context import warn_of_project_above

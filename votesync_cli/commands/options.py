@@ -1,7 +1,5 @@
 """Options and arguments that several commands share."""
 
-from __future__ import annotations
-
 import codecs
 import re
 from collections.abc import Collection, Iterable, Iterator

@@ -1,7 +1,5 @@
 """`votesync ps`: the services of the project as the engine finds them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState

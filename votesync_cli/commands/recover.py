@@ -1,7 +1,5 @@
 """`votesync recover`: continue the file with a new cluster after a majority of the nodes is permanently lost."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial

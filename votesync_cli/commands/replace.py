@@ -1,7 +1,5 @@
 """`votesync replace`: replace a node whose journal is lost with a new one."""
 
-from __future__ import annotations
-
 from typing import Annotated
 
 import typer

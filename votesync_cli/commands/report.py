@@ -1,7 +1,5 @@
 """`votesync report`: a run as one page, made from recorded evidence."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

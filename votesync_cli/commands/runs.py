@@ -1,7 +1,5 @@
 """`votesync runs …`: list the recorded runs, show one, record the one in progress, pack one, prune old ones."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from datetime import UTC, datetime
 from functools import partial

@@ -4,8 +4,6 @@ Lines of standard input are sent as they come, so that a person at the keyboard 
 each answer at once.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator

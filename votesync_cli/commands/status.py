@@ -1,7 +1,5 @@
 """`votesync status`: what each node reports about itself and the cluster."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """`votesync tail`: the votes of all nodes in one table, as they happen, in order even across restarts."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import Annotated
 

@@ -1,7 +1,5 @@
 """`votesync timeline`: the run as a space-time diagram, on the terminal or in a file."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 from typing import Annotated, Any
@@ -193,7 +191,7 @@ def _read_verdict_file(path: Path) -> list[dict[str, Any]]:
             totals |= upgrade_record(VERDICT, {"verify": rows, "conclusion": totals}, path.parent)["conclusion"]
         if read_conclusion(totals) is not None:
             return rows
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         log_suppressed_error()
     raise UsageError(f"{path} is not a verdict.", f"To create one: {format_command_line('verify --json > verdict.jsonl')}")
 

@@ -1,7 +1,5 @@
 """`votesync top` and `votesync who`: the nodes' own status, and the last seconds of their vote logs."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Iterator

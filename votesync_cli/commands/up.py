@@ -1,7 +1,5 @@
 """`votesync up`: create and start a cluster, or roll back if that fails."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from dataclasses import replace
 from typing import Annotated

@@ -1,7 +1,5 @@
 """`votesync verify`: gather the file and the evidence, and check one against the other."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """`votesync wait`: wait until all clients have finished."""
 
-from __future__ import annotations
-
 import json
 import time
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """`votesync demo`: narrated scenarios for a class, on a real cluster that is removed afterwards."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shlex

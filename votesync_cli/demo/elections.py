@@ -3,8 +3,6 @@
 Both hold the election timers, so that only the chosen nodes stand. Only the page plays them, since they are about its picture.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from votesync_cli.demo.steps import Command, Focus, Scenario, ScenarioStep, Setup, StateCheck, is_healthy

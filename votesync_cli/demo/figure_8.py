@@ -6,8 +6,6 @@ some of their voters. So the links to those voters are slow during the election,
 Only the page plays this scenario, since it is about the picture of the logs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from votesync_cli.cluster.engines.node_report import NodeReport

@@ -1,7 +1,5 @@
 """The three forms of `grep` that scenarios use, for Windows, which has none: `-c`, `-o` and `-B 1`."""
 
-from __future__ import annotations
-
 import re
 import sys
 from pathlib import Path

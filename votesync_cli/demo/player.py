@@ -1,7 +1,5 @@
 """Plays scenarios: describes each step, waits for Enter, runs its command, and checks the output."""
 
-from __future__ import annotations
-
 import contextlib
 import re
 import signal

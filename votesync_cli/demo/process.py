@@ -1,7 +1,5 @@
 """Runs the commands of a scenario and collects their output by line, so that it can be interleaved and searched."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import queue

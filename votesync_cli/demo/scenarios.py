@@ -1,7 +1,5 @@
 """The scenarios of `votesync demo`, which are also the lessons of the page and a part of docs/guides/tour.md. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 
 from votesync_cli.demo.steps import Command, Focus, Scenario, ScenarioStep, Setup, is_healthy

@@ -1,7 +1,5 @@
 """The parts of a scenario, which `votesync demo` plays in a terminal and `votesync live` on its page. Does no I/O."""
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field

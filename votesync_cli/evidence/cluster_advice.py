@@ -4,8 +4,6 @@ A node that knows no leader cannot tell whether it is cut off or the others are 
 This module does no I/O.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Iterator, Sequence
 
 from node_runtime.errors import RECOVER_HINT

@@ -1,7 +1,5 @@
 """Finds how far each node is behind the leader, for `status` and `top`. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from votesync_cli.cluster.engines.base import NodeStatus

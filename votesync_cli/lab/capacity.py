@@ -3,8 +3,6 @@
 In a container, the system reports those of the whole host. The limits are in the control groups of Linux, version 1 or 2.
 """
 
-from __future__ import annotations
-
 import math
 import os
 import sys

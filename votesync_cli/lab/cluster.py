@@ -7,8 +7,6 @@ with Cluster(nodes=5) as cluster:
     assert cluster.verify().verdict == "PASS"
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import logging

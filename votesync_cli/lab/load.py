@@ -1,7 +1,5 @@
 """Clients inside this process, for `Cluster.load`. They keep histories, as the clients of the compose file do."""
 
-from __future__ import annotations
-
 import asyncio
 import threading
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The temporary clusters of `grade` and `compare`: local processes, or containers if that is not possible."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import random

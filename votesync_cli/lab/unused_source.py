@@ -1,7 +1,5 @@
 """Warns a program in a standalone project that its `Cluster` runs the installed node instead of the project's edited one."""
 
-from __future__ import annotations
-
 import sys
 from importlib.machinery import PathFinder
 from pathlib import Path

@@ -4,8 +4,6 @@ Copying has to be quick, since it is done for every run. So installed packages, 
 links to the original.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections import deque
 from itertools import islice

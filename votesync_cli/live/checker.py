@@ -1,7 +1,5 @@
 """Runs `votesync verify` for the page again and again, and reports when its result is out of date."""
 
-from __future__ import annotations
-
 import math
 import os
 import subprocess

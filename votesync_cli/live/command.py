@@ -1,7 +1,5 @@
 """`votesync live`: the cluster of this directory, or a recorded run, as a page in the browser."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -3,8 +3,6 @@
 Times are Unix microseconds, except in rows and steps, which count from `origin`.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict, deque
 from collections.abc import Sequence

@@ -22,8 +22,6 @@ For example, node 0 leads, and the log of node 2 is two seconds late:
 The rest of the class adds what no node can log: that it was killed or frozen (`record_processes`), and when (`_date_crashes`).
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Container, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Reads the messages of a round out of the shared file while it grows, and counts its lines."""
 
-from __future__ import annotations
-
 import io
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Access control for the page: its path, the allowed origins, the presenter's key, and rate limits for guests. Does no I/O."""
 
-from __future__ import annotations
-
 import hmac
 import re
 from collections.abc import Callable, Mapping

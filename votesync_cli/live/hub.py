@@ -1,7 +1,5 @@
 """Publishes updates to all viewers of the page. Each viewer reads at its own pace, so a slow one does not delay the others."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import threading

@@ -1,7 +1,5 @@
 """Plays a lesson on the page. The presenter runs each step, and its conclusion is shown once the cluster confirms it."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

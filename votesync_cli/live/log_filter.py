@@ -4,8 +4,6 @@ The page needs all lines of every k-th round, and all events between the rounds.
 the last `ballot`, `vote` and `decided` before each of these lines.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from itertools import pairwise

@@ -1,7 +1,5 @@
 """Sends the messages that people type on the page, and publishes the state of each to all viewers."""
 
-from __future__ import annotations
-
 import json
 import secrets
 import threading

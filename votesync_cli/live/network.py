@@ -1,7 +1,5 @@
 """Serves the page: finds a free port and this machine's address for guests, and makes a QR code for it."""
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import ipaddress

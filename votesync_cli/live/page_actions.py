@@ -1,7 +1,5 @@
 """The actions behind the page's buttons and menus. Each runs one or more commands, and returns a sentence."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from node_runtime.protocol.fault_kinds import LOCAL_KINDS, RULE_KINDS

@@ -1,7 +1,5 @@
 """Decides whether the run that a page shows has been replaced by another one. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from votesync_cli.cluster.engines.base import ServiceState

@@ -1,7 +1,5 @@
 """The page of a running cluster. One `RunPage` has all that the server knows about a run, and a new run gets a new one."""
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

@@ -1,7 +1,5 @@
 """Runs votesync commands in a subprocess, for commands that take long or whose output is shown on the page."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

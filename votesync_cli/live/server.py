@@ -1,7 +1,5 @@
 """The page's server: it serves the page and a stream of updates, and accepts actions from the presenter."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Callable, Mapping

@@ -1,7 +1,5 @@
 """Follows a running cluster for the page: its vote logs, its processes, and its compose file."""
 
-from __future__ import annotations
-
 import os
 import sys
 import threading

@@ -1,7 +1,5 @@
 """Tests a cluster with faults: injects them, waits for the nodes, checks the file, and judges and records the run."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Prepares a run of `chaos`: starts the project if necessary, creates the run, and stops what was started only for it."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
@@ -244,7 +242,7 @@ def _remove_afterwards(options: GlobalOptions, project: ComposeProject, run: Slo
     """Do what `down` does, however the block ends, but between two turns of the nodes."""
     try:
         yield
-    except (Interrupted, KeyboardInterrupt):
+    except Interrupted, KeyboardInterrupt:
         raise Interrupted(
             "Interrupted: the project is stopped again.", "The file has what the nodes wrote until then."
         ) from None

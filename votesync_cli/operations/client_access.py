@@ -1,7 +1,5 @@
 """The addresses and credentials of a cluster, for `send`, `Cluster.load` and `access`."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple

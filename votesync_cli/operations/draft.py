@@ -1,7 +1,5 @@
 """Drafts the compose file. A file that the user wrote or edited is never lost."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

@@ -1,7 +1,5 @@
 """Injects and heals faults, and notes that in the recording of the current run."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from votesync_cli.chaos import inject

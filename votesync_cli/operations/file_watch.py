@@ -3,8 +3,6 @@
 Nothing says which of a user's programs empties the file. It may be a node, a client, or a service that one of them depends on.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace

@@ -3,8 +3,6 @@
 Nodes and clients change their files in place, which would change the backup as well. No record says where the other names are.
 """
 
-from __future__ import annotations
-
 import os
 import stat
 from collections.abc import Iterator, Sequence

@@ -1,7 +1,5 @@
 """Asks the engine for the services of a project, and the nodes for their status."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

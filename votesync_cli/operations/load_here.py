@@ -1,7 +1,5 @@
 """Runs the load generator of `bench` on this machine, for nodes whose containers do not have votesync."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

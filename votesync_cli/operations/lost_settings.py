@@ -1,7 +1,5 @@
 """Finds the settings of a cluster whose compose file is gone: in the services that exist, and in the record of its last run."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The words and the commands for each `Step` that a result can name. They keep the options that the user has given."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Stops and removes the services of a project, and records its run."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Renders a compose file that fits the project's override files."""
 
-from __future__ import annotations
-
 from votesync_cli.cluster.project.compose.file import render
 from votesync_cli.cluster.project.compose.sources import ComposeSources
 from votesync_cli.cluster.project.loading import load_project

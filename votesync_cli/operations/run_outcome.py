@@ -1,7 +1,5 @@
 """Gives a checked run its result: gathers the stored facts and the present state, has them judged, and stores what is new."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from math import inf

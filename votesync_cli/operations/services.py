@@ -1,7 +1,5 @@
 """Kills, stops, starts, pauses and resumes services, several at once."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import NamedTuple

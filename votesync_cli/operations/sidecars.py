@@ -1,7 +1,5 @@
 """Warns of the other services that lose a service's network namespace when its container starts again."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from votesync_cli.cluster.engines.base import Engine, ServiceState

@@ -1,7 +1,5 @@
 """Finds out whether the copy of a swarm's file on this machine can be taken for the cluster's file."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Writes the files that a standalone project has besides its compose file. They are the user's, so none is ever replaced."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

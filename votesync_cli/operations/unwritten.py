@@ -1,7 +1,5 @@
 """Saves the messages that only the journals have, before `down -v` removes them."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import BinaryIO

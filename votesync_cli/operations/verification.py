@@ -3,8 +3,6 @@
 Every command that gives a result calls `check_run`, and then `conclude_run` of `run_outcome`.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Observes whether a cluster of votesync's own nodes can write now, for `verify` and `wait`. It sends no message."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from math import inf

@@ -5,8 +5,6 @@ therefore finds the same project. Code that suggests a command for another proje
 `ProjectFlags` of its own. A test fails for a command that is written out anywhere else.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

@@ -1,7 +1,5 @@
 """Keeps the text of other programs from controlling a terminal."""
 
-from __future__ import annotations
-
 import re
 
 _UNSAFE_CHARACTERS = re.compile(

@@ -1,7 +1,5 @@
 """Progress messages and steps. They go to stderr as lines, unless a caller redirects them."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys
@@ -141,7 +139,7 @@ def show_status_line(text: str) -> None:
         _write(f"\r{set_cell_size(escape_codes(text), width)}\r")
 
 
-def track_progress(items: Sequence[T], label: str, clock: Callable[[], float] = time.monotonic) -> Iterator[T]:
+def track_progress[T](items: Sequence[T], label: str, clock: Callable[[], float] = time.monotonic) -> Iterator[T]:
     """Yield items, and report the percentage that is done once the work has taken a while.
 
     A terminal gets one line that is updated and then erased; other listeners get a line now and then.

@@ -4,8 +4,6 @@ Output that nobody reads any more is dropped, so a command finishes its work and
 something can end early with `stop_if_output_is_closed`.
 """
 
-from __future__ import annotations
-
 import codecs
 import io
 import os
@@ -149,7 +147,7 @@ def is_output_closed() -> bool:
         poll = select.poll()
         poll.register(sys.stdout.fileno(), 0)  # errors and hang-ups are reported even with an empty mask
         return any(event & (select.POLLERR | select.POLLHUP) for _, event in poll.poll(0))
-    except (OSError, ValueError, AttributeError):  # no descriptor, or no poll on this platform: the next write will tell
+    except OSError, ValueError, AttributeError:  # no descriptor, or no poll on this platform: the next write will tell
         return False
 
 

@@ -10,8 +10,6 @@ There are two exceptions, for longer words:
    `CS_LEAVE`.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence

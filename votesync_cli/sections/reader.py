@@ -6,8 +6,6 @@ A node takes the times itself, while it holds its lock. So an overlap is real ho
 are paired by their times, because stdout and stderr may be merged in any order.
 """
 
-from __future__ import annotations
-
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise

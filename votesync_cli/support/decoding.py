@@ -1,7 +1,5 @@
 """Converts text to UTF-8. webencodings reads its byte order mark, which may be that of UTF-8 or UTF-16. Does no I/O."""
 
-from __future__ import annotations
-
 import codecs
 from collections.abc import Iterable, Iterator
 

@@ -1,7 +1,5 @@
 """Parses durations in options, faults and compose files."""
 
-from __future__ import annotations
-
 import re
 
 _MILLISECONDS = {"us": 1e-3, "µs": 1e-3, "ms": 1, "s": 1e3, "min": 60e3, "m": 60e3, "h": 3600e3, "d": 86_400e3, "w": 604_800e3}

@@ -1,7 +1,5 @@
 """Parses JSON that may be truncated or come from another program, and selects attributes for `--json`."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Iterator
 from functools import partial
@@ -19,7 +17,7 @@ def parse_json_object(text: str | bytes) -> dict[str, Any]:
     """Parse a JSON object. Return an empty dict if the text is anything else."""
     try:
         value = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return value if isinstance(value, dict) else {}
 

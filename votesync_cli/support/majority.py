@@ -3,8 +3,6 @@
 The checker has its own arithmetic, so that a mistake here changes no verdict. So has the node, whose source students edit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable
 
 

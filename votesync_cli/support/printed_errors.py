@@ -1,7 +1,5 @@
 """Finds an error and its stack trace in what a user's node or client has printed. Does no I/O."""
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Collection, Iterable, Sequence

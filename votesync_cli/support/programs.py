@@ -1,7 +1,5 @@
 """Runs programs, such as git and docker compose. No other module starts a process, so the debug log has all of them."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import threading

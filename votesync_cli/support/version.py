@@ -1,7 +1,5 @@
 """The version of this votesync, with its commit if that is known."""
 
-from __future__ import annotations
-
 from functools import cache
 from pathlib import Path
 

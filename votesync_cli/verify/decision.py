@@ -1,7 +1,5 @@
 """Turns findings into the one result of a check, which is also its exit code (docs/reference/exit-codes.md). Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from enum import StrEnum
 from typing import Any, NamedTuple

@@ -1,7 +1,5 @@
 """A finding, and the one table that gives each of its codes a reply and a next step."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum, StrEnum, auto

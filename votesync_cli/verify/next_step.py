@@ -1,7 +1,5 @@
 """Advice that ends with commands. A display wraps the sentence, but not the commands, which have to be pasted."""
 
-from __future__ import annotations
-
 from votesync_cli.result import FileContent, PagePart
 
 

@@ -1,7 +1,5 @@
 """The promises, each in one sentence, and the rules that check them. `verify`, `report`, `grade` and the docs quote these."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 # The keys of both tables appear in JSON, so they never change.

@@ -1,7 +1,5 @@
 """The verdict on each rule, and the `Report` that collects them with the result of the run, as text and as JSON."""
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Words that the rules, the findings and the report share."""
 
-from __future__ import annotations
-
 from votesync_cli.result import plural
 
 NEEDS_INTACT_FILE = "an undamaged file"  # instead of evidence, if that is not what a rule lacks

@@ -1,7 +1,5 @@
 """Prints a result to a terminal or a pipe, or as sentences for `--plain`. Tables are drawn by rich."""
 
-from __future__ import annotations
-
 import io
 import sys
 import textwrap

@@ -4,8 +4,6 @@ A table that is printed row by row needs its column widths in advance. They foll
 width of the terminal: `LAYOUTS` ranges from full detail to what fits on 60 columns.
 """
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Callable, Sequence
 from datetime import tzinfo

@@ -1,7 +1,5 @@
 """What `up` says at its end: what is running and what to try next, or the plan of a dry run."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 
@@ -157,7 +155,7 @@ def _describe_duration(project: ComposeProject) -> str:
         try:
             messages = int(client.environment["MESSAGES"])
             rate = float(client.environment.get("RATE") or 0)
-        except (KeyError, ValueError):  # a hand-written compose file; the client itself reports the mistake
+        except KeyError, ValueError:  # a hand-written compose file; the client itself reports the mistake
             log_suppressed_error()
             return ""
         if rate:

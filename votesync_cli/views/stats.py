@@ -3,8 +3,6 @@
 Times and durations are whole microseconds.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence
@@ -122,7 +120,7 @@ def count_inversions(values: Iterable[int]) -> int:
 
 def _split_ascending(values: list[int]) -> list[list[int]]:
     """Split values into runs that do not descend."""
-    cuts = [index + 1 for index, is_descent in enumerate(map(lt, values[1:], values)) if is_descent]
+    cuts = [index + 1 for index, is_descent in enumerate(map(lt, values[1:], values, strict=False)) if is_descent]
     return [values[start:end] for start, end in zip([0, *cuts], [*cuts, len(values)], strict=True) if start < end]
 
 

@@ -1,7 +1,5 @@
 """The display of `up`, `down` and `wait` on a terminal: a row for the image, each node and the clients, updated in place."""
 
-from __future__ import annotations
-
 import contextlib
 import math
 import sys

@@ -4,8 +4,6 @@ A pipe gets no colours unless FORCE_COLOR is set, and no wrapped lines unless CO
 and symbols already say. Cyan, yellow and bold magenta were chosen because colour-blind people can tell them apart.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import os

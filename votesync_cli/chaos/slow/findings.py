@@ -1,7 +1,5 @@
 """The words for what `chaos --kinds slow` has found: a clause, and both nodes' last steps in the order of time. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Says how well a run of `chaos --kinds slow` has tested the writers, and what the user can do about the rest. Does no I/O."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Holds the nodes inside their `open` of the shared file, through the program in `lease_holder`."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import json

@@ -1,7 +1,5 @@
 """Turns what a lease shows into the events of the slow test. That is only who opens the file, so here are the guesses."""
 
-from __future__ import annotations
-
 import itertools
 import time
 from collections.abc import Collection

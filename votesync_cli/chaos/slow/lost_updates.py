@@ -8,8 +8,6 @@ prove a mistake there: the node may only have displayed the file, or have got th
 - Otherwise, a doubt remains.
 """
 
-from __future__ import annotations
-
 import functools
 import re
 from collections import defaultdict

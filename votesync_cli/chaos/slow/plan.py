@@ -4,8 +4,6 @@ Every write that can be held is delayed a little. In between come the planned de
 for a time, so that a slow program is tested like a fast one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from random import Random

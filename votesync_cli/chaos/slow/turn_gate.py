@@ -4,8 +4,6 @@ Nothing shows that a node has finished its turn, but the next turn shows it: ano
 to replace all that it has written. That call is held, and the calls of the current turn go on.
 """
 
-from __future__ import annotations
-
 import math
 from typing import NamedTuple
 

@@ -4,8 +4,6 @@ A change begins a turn if the last one was another node's, if the node has read 
 node has written. Otherwise the calls do not show whether one turn has two writes, and only their distance suggests it.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 
 from votesync_cli.chaos.slow.accesses import TURN_GAP_S, Arrived, Done, Program

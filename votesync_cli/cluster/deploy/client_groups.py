@@ -1,7 +1,5 @@
 """Tells clients how many of them a command starts, so that they wait for each other and for nobody else."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 
 from node_runtime.protocol.config import find_group_file

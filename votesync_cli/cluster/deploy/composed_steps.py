@@ -1,7 +1,5 @@
 """Describes as steps what Compose is about to do with the services of a project, and what it has done. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 

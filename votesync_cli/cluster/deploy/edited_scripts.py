@@ -1,7 +1,5 @@
 """Finds a mounted script that was edited after its node had started. Neither Compose nor `up` restarts a node for that."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable
 

@@ -1,7 +1,5 @@
 """Notices services that exit right after they were started, says why they did, and saves what they printed."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace

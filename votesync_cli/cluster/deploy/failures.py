@@ -1,7 +1,5 @@
 """Decides which services have failed, in which order, and which of their lines show why. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from itertools import groupby
 from math import inf

@@ -1,7 +1,5 @@
 """Names the injected faults that may keep a cluster from becoming ready."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from node_runtime.protocol.fault_tracker import list_faults

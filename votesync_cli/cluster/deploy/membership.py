@@ -4,8 +4,6 @@ The cluster itself decides who is a member (docs/internals/decisions/0009). This
 change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 

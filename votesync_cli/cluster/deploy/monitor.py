@@ -1,7 +1,5 @@
 """Watches a start, whoever creates the services: keeps its deadline, reports its steps, and waits for the cluster."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence

@@ -4,8 +4,6 @@ An operation is one call on an engine (`recreate` is two). Removals come first, 
 says otherwise. A second `up` has nothing to do, because a client that finished and exited with 0 is left alone.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import groupby

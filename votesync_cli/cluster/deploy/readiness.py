@@ -1,7 +1,5 @@
 """Whether a cluster is ready: its nodes agree on a leader, are connected to a majority and report that they are healthy."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal, get_args

@@ -8,8 +8,6 @@ The callers decide what follows from a reason. `plan` recreates the service, but
 is CHANGED or UNKNOWN. `votesync start` leaves some causes to `up`. `rolling_update` decides how many nodes stop at a time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto

@@ -1,7 +1,5 @@
 """Recreates the nodes of a working cluster one at a time, the leader last, so that clients can keep writing."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence, Set
 

@@ -1,7 +1,5 @@
 """Executes the steps of a plan on an engine."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """The functions of `RemoteHosts` and `Containers` that work on every engine: one without that part has nothing to do."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 
 from votesync_cli.cluster.engines.base import Engine

@@ -10,8 +10,6 @@ A swarm's cluster can be operated from many directories, so its access files may
 The exception is a backup that was restored as a *separate* cluster: it has one identity, which its other directories adopt.
 """
 
-from __future__ import annotations
-
 import json
 import secrets
 from collections import Counter

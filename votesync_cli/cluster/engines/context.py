@@ -1,7 +1,5 @@
 """The starting point of every command: its project, and the engine that runs it."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator

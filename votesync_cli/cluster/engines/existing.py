@@ -1,7 +1,5 @@
 """Finds the services of a project whose compose file is missing or unusable."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """Explains why no client is sending, and how to get more messages."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

@@ -1,7 +1,5 @@
 """Gathers the facts from which `project/journal_place` decides where a project's journals are."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The vote logs that nodes and links with LOGS=text keep in their data directories, where they outlive the services."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path

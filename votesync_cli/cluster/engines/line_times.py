@@ -1,7 +1,5 @@
 """Reads when the lines of a local node's log were printed, from the file that `local/time_recorder` writes beside it."""
 
-from __future__ import annotations
-
 import os
 import re
 import time

@@ -4,8 +4,6 @@ A vote event or a record of the links contains its time. Any other line has that
 sorted after the one before it.
 """
 
-from __future__ import annotations
-
 import heapq
 import math
 import os

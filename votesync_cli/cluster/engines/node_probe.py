@@ -1,7 +1,5 @@
 """Asks a custom node for its status as a client would. This is for projects in which no `links` service asks for it."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from collections.abc import Callable

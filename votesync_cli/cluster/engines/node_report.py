@@ -4,8 +4,6 @@ A node of the user's may answer with any JSON object, so a field of another type
 `connected` and `pre_candidate` take any value, because some languages write 1 and 0 for them, or text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypeVar, get_args
@@ -148,7 +146,7 @@ def _decode_object(value: object) -> Mapping[str, Any]:
     return value if isinstance(value, dict) else {}
 
 
-def _decode_list(value: object, decode: Callable[[object], T | None]) -> tuple[T, ...]:
+def _decode_list[T](value: object, decode: Callable[[object], T | None]) -> tuple[T, ...]:
     """Return the items that can be decoded."""
     items = map(decode, value) if isinstance(value, list) else ()
     return tuple(item for item in items if item is not None)
@@ -175,7 +173,7 @@ def _decode_damage(value: object) -> Damage | None:
 def _decode_fault(value: object) -> FaultRule | None:
     try:
         rule = FaultRule.parse(_decode_object(value))
-    except (KeyError, TypeError, ValueError):  # the node means something else by a fault
+    except KeyError, TypeError, ValueError:  # the node means something else by a fault
         log_suppressed_error()
         return None
     numbers = rule.amount, rule.jitter, rule.left_ms, rule.number

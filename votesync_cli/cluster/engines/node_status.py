@@ -1,7 +1,5 @@
 """The status of every node, queried in parallel."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from dataclasses import replace

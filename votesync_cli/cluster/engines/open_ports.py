@@ -3,8 +3,6 @@
 Looking at its sockets cannot harm a node. A connection can: the node may accept only one, or write any request into the file.
 """
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from collections.abc import Iterable, Mapping

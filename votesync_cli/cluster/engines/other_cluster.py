@@ -5,8 +5,6 @@ An application's services may mount the whole project, and so look like nodes on
 comes before the roles that are assumed for this one.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Changes several services at once, in such a way that no change is still under way after an error or Ctrl-C."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterable
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
@@ -14,7 +12,7 @@ from votesync_cli.output.advice import format_command
 T = TypeVar("T")
 
 
-def change_in_parallel(
+def change_in_parallel[T](
     items: Iterable[T],
     change: Callable[[T], object],
     limit: int,
@@ -43,7 +41,7 @@ def complete_change(change: Callable[[], object]) -> None:
     _change_in_threads([change], lambda function: function(), 1, before=lambda _: None, after=lambda _: None)
 
 
-def _change_in_threads(
+def _change_in_threads[T](
     items: Iterable[T], change: Callable[[T], object], limit: int, before: Callable[[T], object], after: Callable[[T], object]
 ) -> None:
     changes = _RunningChanges()

@@ -1,7 +1,5 @@
 """Helpers to query several services in parallel, and to poll until a timeout."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterable, Iterator
 from typing import TypeVar
@@ -14,7 +12,9 @@ T = TypeVar("T")
 POLL_INTERVAL = 0.2  # seconds between two checks of a condition that is waited for
 
 
-def query_in_parallel(items: Iterable[K], query: Callable[[K], T], limit: int = 8) -> tuple[dict[K, T], dict[K, VotesyncError]]:
+def query_in_parallel[K, T](
+    items: Iterable[K], query: Callable[[K], T], limit: int = 8
+) -> tuple[dict[K, T], dict[K, VotesyncError]]:
     """Call `query` for all items, `limit` at a time. Return the results and the errors by item, in the order of `items`."""
     from concurrent.futures import ThreadPoolExecutor
 

@@ -1,7 +1,5 @@
 """Makes a plain socket that reaches a node directly, through the Docker Engine, or through a supervisor."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading

@@ -1,7 +1,5 @@
 """Lets Compose read a hand-written project whose files votesync can read only in part, as with `extends` and `include`."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from dataclasses import replace

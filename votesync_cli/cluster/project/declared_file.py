@@ -1,7 +1,5 @@
 """The shared file that the user declares with VOTESYNC_OUTPUT (docs/reference/compose.md). Its directory stays the user's."""
 
-from __future__ import annotations
-
 import os
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Which services of a compose file start after which. A job is a service whose completion another one awaits."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 

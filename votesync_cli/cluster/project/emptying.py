@@ -4,8 +4,6 @@ A file that is mounted on its own cannot be renamed, because a container would k
 `removal` decides what is emptied.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """Tells the user how to give votesync a shared file: which one to declare, or what the project lacks for having one."""
 
-from __future__ import annotations
-
 import json
 import os
 import posixpath

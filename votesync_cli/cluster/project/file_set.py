@@ -3,8 +3,6 @@
 The copy of a companion has the name of the file's copy and the companion's suffix, so the database opens where it is copied.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

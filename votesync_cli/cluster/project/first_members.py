@@ -4,8 +4,6 @@ Under Compose, the nodes decide that themselves. votesync knows the journals of 
 also keeps the settings of the existing nodes unchanged when others are added or removed.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from node_runtime.protocol.config import FRESH_PEERS, parse_peers

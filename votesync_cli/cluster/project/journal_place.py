@@ -4,8 +4,6 @@ A swarm knows a cluster only by its name, and any directory with the keys can op
 Nothing here reads or changes anything: `engines/journal_facts` gathers the facts.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum, auto
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A project's journals, marker files and outputs: which of them exist. `removal` moves and deletes them."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Collection, Mapping
@@ -243,7 +241,7 @@ def _read_member_counts(state_dir: Path) -> list[int]:
     """
     try:
         counts = [int(word) for word in StatePaths(state_dir).members.read_text(encoding="ascii").split()]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         log_suppressed_error()
         return []
     lists = _read_first_members(state_dir)

@@ -1,7 +1,5 @@
 """Says what is known of the files that keep bytes which a repair, or a new copy from a swarm, has replaced (invariant 115)."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The stages in which a project is read from its files. `engines/context` adds those that have to ask an engine."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path

@@ -4,8 +4,6 @@ Data is never copied to another disk, which may be too small for it. A directory
 stays where it is, and its content moves to a directory inside it. `removal` decides what may be moved.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

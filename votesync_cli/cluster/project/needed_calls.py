@@ -1,7 +1,5 @@
 """Tries the calls that votesync needs of a file system, so that an error can name the one that is refused."""
 
-from __future__ import annotations
-
 import errno
 import os
 from collections.abc import Callable

@@ -4,8 +4,6 @@ A mount has to exist before the images are built, but only the images tell as wh
 recorded until its users have access. A mount that the user has created is never changed.
 """
 
-from __future__ import annotations
-
 import os
 import struct
 import sys

@@ -4,8 +4,6 @@ The decision is made once, when the project or the run is loaded. Callers ask fo
 `project.node_kind.is_built_in`. No other module looks at a command to find out whose program it runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from itertools import pairwise

@@ -4,8 +4,6 @@ A node has the number that its compose file declares. Without ID and PEERS, vote
 may count differently. So messages and captions call such a node by the name of its service.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 

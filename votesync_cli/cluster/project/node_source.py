@@ -1,7 +1,5 @@
 """Reads, hashes and compares what a node image is built from: a Dockerfile, and `node_runtime` beside it."""
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable, Mapping

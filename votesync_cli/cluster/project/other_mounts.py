@@ -1,7 +1,5 @@
 """Finds what services other than the nodes mount, in any profile, so that `removal` leaves it where it is."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path

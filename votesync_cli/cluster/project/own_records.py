@@ -1,7 +1,5 @@
 """Recognizes by their content the files that votesync's own node has written. Another program may use the same file names."""
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -5,8 +5,6 @@ it only says which project to look at. The data belongs to that project as long 
 until it releases the data with `down -v`.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterator, Sequence

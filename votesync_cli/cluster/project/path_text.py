@@ -1,7 +1,5 @@
 """Paths as text that does not depend on the locale, or on how the project's directory was typed."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

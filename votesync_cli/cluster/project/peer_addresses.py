@@ -1,7 +1,5 @@
 """The addresses at which a project's nodes reach each other, under the names of their services."""
 
-from __future__ import annotations
-
 from node_runtime.errors import ConfigError
 from node_runtime.protocol.config import Address, format_peers, parse_peers
 from votesync_cli.cluster.project.services import ComposeProject, Service

@@ -1,7 +1,5 @@
 """A project's files: who owns them, and how they are written and locked."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import itertools

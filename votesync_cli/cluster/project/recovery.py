@@ -1,7 +1,5 @@
 """The files that `votesync recover` keeps in a project: the generation, a recovery in progress, and the record of past ones."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Mapping

@@ -6,8 +6,6 @@ directories stays where it is. What is moved aside stays on its disk. A file tha
 and so are the files in which a database keeps a part of its content.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import os

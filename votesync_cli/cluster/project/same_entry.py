@@ -1,7 +1,5 @@
 """Tells whether the file that is being checked is one that a node writes."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from node_runtime.file_system import is_same_path

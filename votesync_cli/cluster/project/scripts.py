@@ -1,7 +1,5 @@
 """Finds the scripts that the command of a service names."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Sequence

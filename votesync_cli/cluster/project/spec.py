@@ -3,8 +3,6 @@
 Node ids start at 0 and service names at 1: `cluster_sync_1` has `ID=0`.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Mapping
@@ -390,7 +388,7 @@ def build_spec(
         values["rate"] = 0.0
     try:
         return ClusterSpec(cluster=cluster, image=image, uid=uid, gid=gid, **values)
-    except (TypeError, AttributeError, ValueError):
+    except TypeError, AttributeError, ValueError:
         _check_option_types(options)
         hint = f"Recreate the file with {format_command('generate --force')}."
         if settings.get("node") or settings.get("node_image"):  # that command would replace the user's node

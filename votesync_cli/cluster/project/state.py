@@ -4,8 +4,6 @@ Nothing here reads or changes anything. The first rule that applies wins, and th
 prevents, so a lesser problem never hides a greater one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from enum import Enum, IntEnum

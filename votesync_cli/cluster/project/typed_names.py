@@ -1,7 +1,5 @@
 """Reads the names that the displays use, such as `node 2`, in the arguments of a command. Does no I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 

@@ -1,7 +1,5 @@
 """Compares options with the services of a project. The stored settings are not enough, since users edit the services."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Hashable, Iterable
 
 from node_runtime.protocol.config import TUNABLES, format_variable, read_tunable

@@ -4,8 +4,6 @@ Each function looks at the data and not at a version number, and leaves today's 
 project writes a result. What cannot be converted, such as a compose file that the user has edited, is in `old_images`.
 """
 
-from __future__ import annotations
-
 import copy
 import sys
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ Only one node may ever vote with a journal. A node needs the state file to vote,
 other files stay as a copy, like those that `verify` fetches from the hosts. Each step can be repeated after an interruption.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Reads the evidence of a run in the form that the checker needs, and checks the run's file against it."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

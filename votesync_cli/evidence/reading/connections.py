@@ -1,7 +1,5 @@
 """Says what the kernel knows of the connections in a stalled run: a row for each service, and what stands out. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 

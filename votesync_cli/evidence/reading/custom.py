@@ -4,8 +4,6 @@ The `RunEvidence` says where the files of a run are, the `VoteLogIndex` what its
 decoded events on one time axis.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict, deque
 from collections.abc import Iterator
 from itertools import islice

@@ -1,7 +1,5 @@
 """Reads the evidence of a run for the displays: its vote logs, what was done to its nodes, and its saved verdict."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -5,8 +5,6 @@ when Compose starts the nodes, so a run also belongs to it if the file has the b
 missing. Each byte of the file is compared with one matching run at most, so the time stays linear.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from math import inf
 from pathlib import Path

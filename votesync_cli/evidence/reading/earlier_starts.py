@@ -1,7 +1,5 @@
 """Says what in a file is older than the last start of the nodes, whose program may have been edited since."""
 
-from __future__ import annotations
-
 from votesync_cli.cluster.deploy.edited_scripts import describe_edited_script
 from votesync_cli.cluster.deploy.exits import has_failure
 from votesync_cli.evidence.reading.evidence import RunEvidence

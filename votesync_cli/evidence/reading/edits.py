@@ -1,7 +1,5 @@
 """Finds the lines that a run has recorded in a file that was edited since. Does no I/O."""
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Iterable

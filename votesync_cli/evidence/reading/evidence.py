@@ -3,8 +3,6 @@
 `finders` makes it, `display` reads it for the displays, and `checking` for the checker.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

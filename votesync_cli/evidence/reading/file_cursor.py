@@ -1,7 +1,5 @@
 """Reads what is added to a file, and notices when the file has changed in another way. All that follow a file use it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 

@@ -1,7 +1,5 @@
 """Follows the file while `wait` or `chaos` runs: when it has grown, and whose messages it has got."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import Counter
 from itertools import islice

@@ -4,8 +4,6 @@ It is built from the records: where the file ended at each start, and the copy o
 only as far as the file still agrees with it, because a user may edit the file, and a user's program may begin it again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property

@@ -1,7 +1,5 @@
 """Finds the evidence of a file, of a recorded run, or of a project."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterator

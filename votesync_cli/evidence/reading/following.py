@@ -1,7 +1,5 @@
 """Follows the vote logs of a running cluster without slowing it down, for `tail`, `top` and `live`."""
 
-from __future__ import annotations
-
 import math
 import queue
 import threading

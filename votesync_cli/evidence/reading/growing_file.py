@@ -1,7 +1,5 @@
 """Follows the file of nodes that log no votes, and the histories that date its messages. Each byte is read only once."""
 
-from __future__ import annotations
-
 import io
 import time
 from collections import defaultdict

@@ -4,8 +4,6 @@ Their logs are plain files without times, but the links record each line with it
 lines come from the logs, and only their order and times come from the records.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Finds what a command is to inspect: a recorded run, the project in this directory, or a standalone file."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Says what is known about why the vote logs do not cover a project's file, and how to keep them next time."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from votesync_cli.cluster.project.project_files import HISTORY_DIR

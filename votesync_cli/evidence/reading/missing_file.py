@@ -1,7 +1,5 @@
 """Says what to do about a project whose nodes have not written their file."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Reads the sockets and the counters of a project's services twice, to tell the failures that go on from those of the start."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 
@@ -22,7 +20,7 @@ def read_networks(engine: Engine, project: ComposeProject, services: Sequence[Se
     if any(ports and ports.counters for ports in first):
         time.sleep(SAMPLE_SECONDS)
         second = [_read_own_ports(engine, project, service) for service in services]
-    return list(map(ServiceNetwork, services, first, second))
+    return list(map(ServiceNetwork, services, first, second, strict=False))
 
 
 def _read_own_ports(engine: Engine, project: ComposeProject, service: ServiceState) -> OpenPorts | None:

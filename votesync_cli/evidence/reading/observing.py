@@ -3,8 +3,6 @@
 A check and those commands observe with the same code, and add the new facts to the run.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Sequence
 from dataclasses import replace

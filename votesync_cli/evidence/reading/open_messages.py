@@ -3,8 +3,6 @@
 Unlike the checker, it reads only the end of each history, so that `tail` and `wait` can repeat that during a run of any length.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from node_runtime.client.history import read_events

@@ -1,7 +1,5 @@
 """Reads a file that has no message in the assignment's format, so that the displays can show its lines as they are."""
 
-from __future__ import annotations
-
 import sys
 from collections import deque
 from pathlib import Path

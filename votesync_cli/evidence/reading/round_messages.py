@@ -1,7 +1,5 @@
 """Reads the messages of a round from the shared file. Vote logs say where a round is, but do not contain its messages."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
@@ -24,7 +22,7 @@ def read_from_files(paths: Iterable[Path], offset: int, length: int) -> bytes:
             with path.open("rb") as file:
                 file.seek(offset)
                 data = file.read(length)
-        except (OSError, ValueError, OverflowError):  # the table then says that the messages are not in the file
+        except OSError, ValueError, OverflowError:  # the table then says that the messages are not in the file
             log_suppressed_error()
             continue
         if len(data) == length:

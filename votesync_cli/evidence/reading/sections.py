@@ -1,7 +1,5 @@
 """Reads the critical sections that nodes of the user's have printed during a run, for the checker."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import chain
 

@@ -1,7 +1,5 @@
 """Makes the findings on services that have failed in a run, whoever has written them. Does no I/O."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple

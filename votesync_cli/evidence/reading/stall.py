@@ -4,8 +4,6 @@
 For all of them, `explain_pause` says why the user's nodes write nothing.
 """
 
-from __future__ import annotations
-
 import math
 import shutil
 import sys

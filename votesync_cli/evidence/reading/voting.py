@@ -1,7 +1,5 @@
 """Decides whether nodes log votes. votesync's always do, and those of the user's if they have printed a vote-log event."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from votesync_cli.cluster.engines.base import Engine

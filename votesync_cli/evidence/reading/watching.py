@@ -1,7 +1,5 @@
 """Watches how a run stands while `tail` or `wait` follows it, and says each change once, in the sentences of `stall`."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from functools import cache, partial

@@ -1,7 +1,5 @@
 """Observes the services of a run, and for how long they have not written its file."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Sequence
 from pathlib import Path

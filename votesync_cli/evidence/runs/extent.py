@@ -5,8 +5,6 @@ the file is measured must be in it. And whatever is in the file by then was sent
 histories, vote logs and journals that are read afterwards.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Mapping, Sequence
 from pathlib import Path

@@ -5,8 +5,6 @@ Otherwise it gets a name with the time, and stays until the user removes it. No 
 already. Each copy includes the file's companions; see `file_set`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 from collections.abc import Iterator

@@ -3,8 +3,6 @@
 Whatever exceeds a limit is left out, and listed in the run as missing.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import threading

@@ -1,7 +1,5 @@
 """The vote logs of a run as lines: from files, or from the engine that runs the cluster."""
 
-from __future__ import annotations
-
 import heapq
 import time
 from collections.abc import Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ An archive is a gzipped tar file: the files of one directory with the run's name
 Anything else in an archive is refused.
 """
 
-from __future__ import annotations
-
 import gzip
 import hashlib
 import os

@@ -1,7 +1,5 @@
 """Keeps the times of the lines that custom nodes printed. The copies of their logs have no times."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterator
 

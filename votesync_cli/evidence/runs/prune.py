@@ -3,8 +3,6 @@
 Open runs stay, and so does the latest one unless asked otherwise. Links are removed, never followed.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """The states in which the services of a recorded run were at its end, and what they had printed."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -4,8 +4,6 @@ Only a disk without room for the logs makes a command fail; other problems are n
 directory until it is complete; `run.json` says `gathering` while it is being moved into place.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """The output of `votesync runs`: the list of runs, a run in detail, and the result of pruning."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path

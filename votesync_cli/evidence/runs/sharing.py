@@ -4,8 +4,6 @@ The file and the histories only grow. So the earlier run's copy is continued and
 bytes belong to it. Journal files that have not changed are hard-linked as they are. Any run can be removed on its own.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

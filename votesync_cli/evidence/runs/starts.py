@@ -1,7 +1,5 @@
 """What a run records when `up`, `start` or `restart` starts services: which ones, and where the file ended then."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass

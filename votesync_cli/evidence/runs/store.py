@@ -6,8 +6,6 @@ ends it. `latest` is a relative link to the newest one.
 Runs are ordered by their `position` and not by their names, because the clock may have been set back between two of them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import itertools

@@ -5,8 +5,6 @@ archive. Each step looks at the record and not at a version number, and leaves a
 the names of files and keys, since those of a release never change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any

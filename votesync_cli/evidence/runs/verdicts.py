@@ -1,7 +1,5 @@
 """The file `verdict.json`: the facts of a run, which only grow, and the result of its last check, which no check reads."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -4,8 +4,6 @@ The nodes log a command one after the other, but it counts for all of them from 
 half of a fault. Only a node that turns out to have missed the command is corrected later.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Container
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """The messages between custom nodes and the lines that they printed, as the links recorded them. Does no I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from typing import Any, NamedTuple

@@ -4,8 +4,6 @@ A session's messages appear in the file in the order of their numbers and withou
 its k-th block is message k.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Iterator

@@ -5,8 +5,6 @@ it, and that may be set at any time. So the zero of each boot is taken once, fro
 durations within that boot then depend on its monotonic clock alone.
 """
 
-from __future__ import annotations
-
 from votesync_cli.evidence.votelog.events import Event, Start
 
 _MAX_DISORDER_US = 2_000_000  # if `mono` goes back further within a log, the machine has rebooted

@@ -4,8 +4,6 @@ It keeps a few values for each node, and no events. What the logs do not show is
 logs no `state`, its log is unknown, and so is its term while another node is in a higher one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal

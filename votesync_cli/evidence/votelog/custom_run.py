@@ -1,7 +1,5 @@
 """The evidence of a run of custom nodes that log no votes: their file, their messages and their output. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

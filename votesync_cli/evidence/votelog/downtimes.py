@@ -4,8 +4,6 @@ A node that is killed logs nothing, and an idle one has logged nothing for a lon
 recorded command, or from the first peer that lost the node.
 """
 
-from __future__ import annotations
-
 import sys
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Finds the elections of a run in its vote logs, for the diagram, the page and the report. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 

@@ -3,8 +3,6 @@
 Timestamps are corrected for `fault skew`, and decrease within a log only if the clock was set back by seconds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 from functools import cache
@@ -59,7 +57,7 @@ def _decode_leniently(line: str | bytes) -> Event | None:
             elif not _has_type(value, expected):
                 row.pop(name, None)  # the default applies, if there is one
         return msgspec.convert(row, event_type, str_keys=True)
-    except (msgspec.ValidationError, AttributeError, KeyError, TypeError, ValueError):
+    except msgspec.ValidationError, AttributeError, KeyError, TypeError, ValueError:
         return None
 
 
@@ -101,7 +99,7 @@ class LogReader:
         event: Event | None
         try:
             event = _decode(line)
-        except (msgspec.DecodeError, UnicodeError, RecursionError):
+        except msgspec.DecodeError, UnicodeError, RecursionError:
             event = _decode_leniently(line)
         if event is None:
             return None

@@ -4,8 +4,6 @@ The diagram, the page, the report and `explain` all ask it. Times are on the axi
 the evidence ends lasts `FOREVER`, and a display cuts that to the time that it shows.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ and for nodes that do not run. Whether a delay or a loss of messages was enough 
 never causes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from operator import attrgetter

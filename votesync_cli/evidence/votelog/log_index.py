@@ -5,8 +5,6 @@ rounds. Every other line is kept as it is and is part of every selection: electi
 line that does not have exactly the form in which votesync's own nodes write it.
 """
 
-from __future__ import annotations
-
 import re
 import zlib
 from collections.abc import Container, Iterable, Iterator, Sequence

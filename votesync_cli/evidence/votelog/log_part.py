@@ -8,8 +8,6 @@ it could matter:
 - Another proposal with the same number. That is at most `MAX_LOST_ROUNDS` rounds away, so those at both ends do not count.
 """
 
-from __future__ import annotations
-
 import math
 import sys
 from collections.abc import Collection, Sequence

@@ -1,7 +1,5 @@
 """The output and exit code of a node program that a user wrote, and the excerpts that show why it failed. Does no I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace

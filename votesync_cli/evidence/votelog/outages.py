@@ -4,8 +4,6 @@ An idle cluster writes nothing either. So a time counts only if a message or a r
 no majority.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import accumulate, pairwise

@@ -4,8 +4,6 @@ The axis is CLOCK_MONOTONIC in microseconds, which all processes and containers 
 logged on another machine or after a reboot is shifted by the difference of the `clocks`, and counted in `wall_clock_events`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from math import isfinite

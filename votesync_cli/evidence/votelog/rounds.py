@@ -5,8 +5,6 @@ decided, which votes count) depends on terms, round numbers and positions in a n
 so the same logs always give the same rounds. Terms never decrease within a log (invariant 5), and a term has one leader.
 """
 
-from __future__ import annotations
-
 import heapq
 from bisect import insort
 from collections import deque

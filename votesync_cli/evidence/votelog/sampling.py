@@ -4,8 +4,6 @@ Lines are filtered before they are decoded. Whether a round is shown depends on 
 or skipped together, whichever node they come from. When k changes, it applies from the next round that no line has mentioned.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ A round is emitted when it is known to be written and every other node's log has
 arrive does not matter. A node that has been silent for `HOLD_BACK_SECONDS` is not waited for until it logs something again.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Formats durations, times, counts and lists, and rewrites sentences for screen readers. Does no I/O."""
 
-from __future__ import annotations
-
 import itertools
 import re
 from collections.abc import Iterator, Sequence

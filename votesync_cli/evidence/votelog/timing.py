@@ -10,8 +10,6 @@ Four times are not logged directly:
   between the known times around them, and are not `is_exact`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from itertools import groupby
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Statistics from the vote logs: times of rounds, votes and turns of nodes, and leaders. Does no I/O."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Tracks which nodes may vote on which round, so that a count such as "4 of 5" stays true when the members change. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from votesync_cli.evidence.votelog.events import Leader, Members, Start

@@ -3,8 +3,6 @@
 The wording of those other events is part of their declaration, in `node_runtime/protocol/events.py`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import groupby, pairwise

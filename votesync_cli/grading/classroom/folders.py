@@ -1,7 +1,5 @@
 """Makes a copy of a submission that can be run, however it was packed, and finds the program in it."""
 
-from __future__ import annotations
-
 import codecs
 import os
 import shutil

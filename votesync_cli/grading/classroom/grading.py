@@ -1,7 +1,5 @@
 """Grades the students of a class with a script's function, and keeps their rows and their reports in agreement."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

@@ -3,8 +3,6 @@
 The names of files only suggest a folder. A node that starts there confirms it, and so does an error in one of its files.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Remembers who has been graded until the whole class is, so that the same command goes on after Ctrl-C."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """The CSV file with a row for each student. It keeps the rows of earlier gradings, and the columns that a teacher has added."""
 
-from __future__ import annotations
-
 import csv
 import io
 from collections.abc import Mapping, Sequence

@@ -3,8 +3,6 @@
 It takes a damaged header for the end of the archive, and stops reading before the checksum of a compressed one.
 """
 
-from __future__ import annotations
-
 import tarfile
 import zlib
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """`votesync compare`: run several node implementations under the same load and in the same scenarios."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -75,7 +73,7 @@ def compare(
     entrants = list_contenders(programs)
     costs = [_measure_cost(contender, nodes, messages, global_options.engine) for contender in entrants]
     runs = _play_all(entrants, names, global_options.engine)
-    result = Comparison(nodes, messages, tuple(map(ContenderResult, entrants, costs, runs)))
+    result = Comparison(nodes, messages, tuple(map(ContenderResult, entrants, costs, runs, strict=False)))
     if html is not None:
         template = template_file("compare.html.j2").read_text(encoding="utf-8")
         style = template_file("report.css").read_text(encoding="utf-8")

@@ -1,7 +1,5 @@
 """Lists the nodes to compare: votesync's own and the user's, with the cost per entry that their docstrings state."""
 
-from __future__ import annotations
-
 import ast
 import os
 import re
@@ -34,7 +32,7 @@ def read_stated_cost(program: Path) -> str:
     """Return the messages per entry that a Python file's docstring states, or "" if it does not say."""
     try:
         docstring = ast.get_docstring(ast.parse(program.read_bytes()))
-    except (OSError, SyntaxError, ValueError):
+    except OSError, SyntaxError, ValueError:
         log_suppressed_error()
         return ""
     match = _THEORY.search(docstring or "")

@@ -1,7 +1,5 @@
 """Measures what an entry costs on a cluster of one program."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 

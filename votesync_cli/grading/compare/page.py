@@ -1,7 +1,5 @@
 """Renders a comparison as a single HTML page without scripts or external resources. No I/O."""
 
-from __future__ import annotations
-
 from votesync_cli.grading.compare.results import LEGEND, Comparison
 from votesync_cli.views.report.chart import CHAR_WIDTH, Chart, linear_scale
 from votesync_cli.views.report.plots import Plot, draw_plot, draw_waits, make_row_chart

@@ -1,7 +1,5 @@
 """The result of a comparison: one table with a column for each node. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any, NamedTuple

@@ -4,8 +4,6 @@ The scenarios cannot tell. Their victim has run before it fails, so it may have 
 that is one too large needs every node, and one that is one too small needs no second node.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing

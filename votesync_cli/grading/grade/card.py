@@ -1,7 +1,5 @@
 """The score card: the grade of each promise over all runs, and the result. `card_output` shows it. No I/O."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field, replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The score card as text, JSON and JUnit XML. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Any

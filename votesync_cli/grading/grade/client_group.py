@@ -1,7 +1,5 @@
 """Runs the clients of one phase of a scenario, with one of the behaviors in `scenarios.BEHAVIORS`."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor

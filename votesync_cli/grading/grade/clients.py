@@ -3,8 +3,6 @@
 votesync's own client (`node_runtime.client`) is not used, because it tolerates mistakes that the judge has to see.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from abc import ABC, abstractmethod

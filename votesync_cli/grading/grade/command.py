@@ -1,7 +1,5 @@
 """`votesync grade`: check the contract, play the scenarios on clusters of a custom node, and print the score card."""
 
-from __future__ import annotations
-
 import contextlib
 import shlex
 import tempfile

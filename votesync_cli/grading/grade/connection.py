@@ -1,7 +1,5 @@
 """A connection of `grade` to the client port of one node."""
 
-from __future__ import annotations
-
 import socket
 import struct
 import threading
@@ -105,7 +103,7 @@ class NodeConnection:
         connected.settimeout(wait)
         try:
             return not connected.recv(1, socket.MSG_PEEK)
-        except (TimeoutError, BlockingIOError):
+        except TimeoutError, BlockingIOError:
             log_suppressed_error()
             return False
         except OSError:

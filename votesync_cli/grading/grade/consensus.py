@@ -6,8 +6,6 @@ refused connection stop when a peer is killed, but not when it is paused. Nodes 
 it, but they elect another one if it never runs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 

@@ -2,8 +2,6 @@
 how fast.
 """
 
-from __future__ import annotations
-
 import contextlib
 import threading
 import time

@@ -1,7 +1,5 @@
 """Checks a node's answers and file against docs/reference/node-contract.md, with a hint for each breach. No I/O."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """What a run without an overlap shows about one node writing at a time, and what to change. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import pairwise
 from math import gcd

@@ -1,7 +1,5 @@
 """Describes a counterexample: what was sent, answered and expected, what the file contains, and what the nodes printed."""
 
-from __future__ import annotations
-
 import json
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence

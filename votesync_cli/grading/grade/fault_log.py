@@ -1,7 +1,5 @@
 """Injects the faults of one run, and remembers when each began and ended."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from node_runtime.client.history import now_mono

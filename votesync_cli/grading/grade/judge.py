@@ -4,8 +4,6 @@ A promise counts as kept only if the run could have broken it: without an answer
 retry nothing can be written twice. A run whose fault had no effect keeps nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from enum import StrEnum

@@ -1,7 +1,5 @@
 """Plays one scenario on a cluster of its own, and gathers what the judge needs."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Collection, Iterator

@@ -1,7 +1,5 @@
 """The promises that a node is graded by: those of `verify`, and two about getting answers."""
 
-from __future__ import annotations
-
 from votesync_cli.verify import promises
 
 ANSWERED = "answered"

@@ -1,7 +1,5 @@
 """Reads the shared file while the nodes write, and checks that it only grows and contains what was acknowledged."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterable
 from pathlib import Path

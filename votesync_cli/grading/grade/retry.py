@@ -1,7 +1,5 @@
 """Repeats a run that has failed for a reason other than the graded node, such as a port that was taken while it was down."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TypeVar
 
@@ -13,7 +11,7 @@ ATTEMPTS = 3
 _Result = TypeVar("_Result")
 
 
-def retry_run(
+def retry_run[Result](
     run: Callable[[], _Result], name: str, notes: list[str], is_unsettled: Callable[[_Result], bool] = lambda _: False
 ) -> _Result:
     """Return the result of `run`, which starts a new cluster each time. Each repetition is announced, and added to `notes`.

@@ -1,7 +1,5 @@
 """Keeps the runs that broke a promise, so that `timeline`, `explain` and `live --run` can show them."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 from collections.abc import Iterable, Mapping, Sequence

@@ -4,8 +4,6 @@ Faults use the syntax of the command line. `$one` and `$two` stand for two nodes
 `$each` for every node on its own. Each node is `$one` for one seed, so the leader is hit whichever node it is.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from string import Template
 

@@ -1,7 +1,5 @@
 """What is graded and how: the options of `grade`, and what the contract check has learned about the node. No I/O."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import Literal
 

@@ -4,8 +4,6 @@ A critical section takes microseconds, so two nodes that may both enter it rarel
 one of them inside for longer, and is taken only if the steps before it have shown no overlap.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from dataclasses import replace

@@ -3,8 +3,6 @@
 A node that waits for a message looks like one that sleeps, so a silence is never called a proof of a deadlock.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Nothing here reads a message or asks a node for its role: the leader is the node
 does not come true ends after the timeout. The run then keeps nothing, but what it breaks still counts.
 """
 
-from __future__ import annotations
-
 import threading
 import time
 from collections import Counter

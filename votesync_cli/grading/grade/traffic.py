@@ -1,7 +1,5 @@
 """What the links have seen of the messages between the nodes, and what follows from that. No I/O."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

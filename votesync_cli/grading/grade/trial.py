@@ -1,7 +1,5 @@
 """The evidence of one run of a scenario, as the judge gets it. Moments are microseconds of one monotonic clock."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path

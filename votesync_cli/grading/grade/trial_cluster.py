@@ -1,7 +1,5 @@
 """The cluster that a scenario is played on, with the faults that scenarios can inject into it."""
 
-from __future__ import annotations
-
 import os
 import re
 import signal

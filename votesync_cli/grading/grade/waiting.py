@@ -1,7 +1,5 @@
 """Deadlines for `grade`. Time that the nodes spend waiting for a processor on a busy machine does not count against them."""
 
-from __future__ import annotations
-
 import threading
 import time
 from collections.abc import Callable, Iterator

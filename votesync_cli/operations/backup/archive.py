@@ -1,7 +1,5 @@
 """Writes and checks the archive of a backup (docs/reference/file-formats.md). No member is held in memory."""
 
-from __future__ import annotations
-
 import contextlib
 import gzip
 import hashlib

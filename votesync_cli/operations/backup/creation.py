@@ -1,7 +1,5 @@
 """Makes a backup of a cluster that runs or is stopped. The nodes take no part in it."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence

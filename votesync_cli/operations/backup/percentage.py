@@ -1,7 +1,5 @@
 """Shows the progress of a long step on a terminal. Anywhere else it prints nothing, since cron would mail each line."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import threading

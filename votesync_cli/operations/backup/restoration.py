@@ -4,8 +4,6 @@
 the same archive does the rest. It keeps the project's files, so that the user can correct one in between.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import os
@@ -240,7 +238,7 @@ def _draft_project(global_options: GlobalOptions, manifest: Manifest) -> Compose
 
     def are_files_found() -> bool:
         found = compose_sources(global_options).files
-        return len(found) == len(manifest.compose_files) and all(map(is_same_path, found, manifest.compose_files))
+        return len(found) == len(manifest.compose_files) and all(map(is_same_path, found, manifest.compose_files, strict=False))
 
     if not are_files_found():
         _add_variable("COMPOSE_FILE", os.pathsep.join(manifest.compose_files))

@@ -1,7 +1,5 @@
 """Finds the files that a project needs to start, and names what a backup leaves out."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping
 from pathlib import Path

@@ -4,8 +4,6 @@ The history then says that the outcome is unknown. A client of the compose file 
 starts. The histories also tell a damaged message from the one that was sent.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

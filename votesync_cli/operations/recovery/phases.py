@@ -5,8 +5,6 @@ old cluster is untouched. `install_recovery` puts everything in place; each of i
 recorded the new generation, no node starts until all are done.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Reads the journals and the copies of the file that are left of a cluster. Nothing here changes them."""
 
-from __future__ import annotations
-
 import contextlib
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence

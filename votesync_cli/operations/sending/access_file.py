@@ -1,7 +1,5 @@
 """Loads the file that `--access` names."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from node_runtime.client.credentials import Access, AccessError, read_access

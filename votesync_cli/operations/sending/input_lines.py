@@ -1,7 +1,5 @@
 """Reads the lines to send: as they arrive, in batches where possible, converted to UTF-8."""
 
-from __future__ import annotations
-
 import codecs
 import os
 import re

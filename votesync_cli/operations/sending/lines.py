@@ -1,7 +1,5 @@
 """Sends lines over a route, batch by batch, and describes the outcome of each line."""
 
-from __future__ import annotations
-
 import contextlib
 import signal
 from collections.abc import Iterator, Sequence
@@ -79,7 +77,7 @@ def _send_batches(route: Route, source: InputLines, account: SendAccount, stop: 
         try:
             with stop.interruptible(waits_for_lines=True):
                 failure = route.deliver(batch)
-        except (KeyboardInterrupt, VotesyncError):
+        except KeyboardInterrupt, VotesyncError:
             if replies := batch.list_replies(session, None):
                 yield describe_replies(replies, before, source.encoding)
             raise

@@ -3,8 +3,6 @@
 It sends nothing itself, so a node that speaks votesync's protocol gets no further request.
 """
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Callable, Sequence
 from functools import partial

@@ -4,8 +4,6 @@ One `Sender` in this process numbers the lines and sends them. Where this machin
 go through the engine instead: `docker exec`, or the supervisors of a swarm.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from collections.abc import Callable, Mapping, Sequence

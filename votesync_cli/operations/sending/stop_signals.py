@@ -4,8 +4,6 @@ A signal only sets a flag, so that no line gets lost between a read and the coun
 that are marked as safe for it, and nowhere else.
 """
 
-from __future__ import annotations
-
 import contextlib
 import signal
 import sys

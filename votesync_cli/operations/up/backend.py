@@ -1,7 +1,5 @@
 """The steps of `up` that depend on who creates the services. `planned_backend` and `compose_backend` implement them."""
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext

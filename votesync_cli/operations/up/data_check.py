@@ -1,7 +1,5 @@
 """Checks before `up` changes anything that the nodes can continue with the project's data, or how `--fresh` moves it aside."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from votesync_cli.cluster.engines.base import Engine, ServiceState

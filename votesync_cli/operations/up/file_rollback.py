@@ -1,7 +1,5 @@
 """Puts the compose files back as they were, byte for byte, when `up` is rolled back."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Brings the journals of this directory to the engine on which `up` starts the nodes."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator
 

@@ -3,8 +3,6 @@
 The first compose file of a project outlasts a rollback, and no option of `up` takes back a setting such as `--publish`.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Mapping
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The record of what `--fresh` has removed and moved aside. A rollback, and all that is said about it, follow from it."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from votesync_cli.cluster.engines.any_engine import discard_remote_data

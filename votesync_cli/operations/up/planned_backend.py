@@ -1,7 +1,5 @@
 """Starts a project by votesync's own plan, which an engine executes: Docker's SDK, local processes or a swarm."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -1,7 +1,5 @@
 """One run of `up`: it writes the project's files, has a back end change the services, and undoes both after a failure."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Iterator, Sequence

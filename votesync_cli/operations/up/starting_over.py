@@ -1,7 +1,5 @@
 """The phase of `--fresh` before an ordinary start: it removes the old cluster, and moves its data aside."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Sequence
 

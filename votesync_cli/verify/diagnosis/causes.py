@@ -4,8 +4,6 @@ The decided file is then checked against the same evidence. A rule that it passe
 changes that were found. A rule that it fails as well has another cause, which is reported beside them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import tempfile

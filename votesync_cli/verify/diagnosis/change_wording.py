@@ -1,7 +1,5 @@
 """The sentence about each change of a file, and the lines that show it."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import islice, takewhile
 

@@ -7,8 +7,6 @@ That explanation is a guess, because other edits may have the same result. So a 
 `_is_correct`. If no list passes, `count_differences` still says how many lines are missing and how many are surplus.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left
 from collections.abc import Iterator, Sequence

@@ -4,8 +4,6 @@ The checker finds no message in such a line, but the message is not lost. That t
 form, because the edit may be a comment. So the lines decide: those of the journals, or without journals those of the file.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections.abc import Iterable
 from dataclasses import replace

@@ -4,8 +4,6 @@ A line's number is the index of the first decided line with its text. Whitespace
 otherwise ignored. Memory: about 100 bytes for each decided message.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Iterator
 from dataclasses import dataclass, field

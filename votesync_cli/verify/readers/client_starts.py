@@ -1,7 +1,5 @@
 """Says where a client may restart its numbers, because a start of clients was recorded there. Does no I/O."""
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple

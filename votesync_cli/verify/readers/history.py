@@ -5,8 +5,6 @@ has a `Proof`, which says how much its history proves. Memory: 30 bytes per mess
 the sequence numbers, each message also takes its text and 8 more bytes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from array import array
@@ -165,7 +163,7 @@ class SessionHistory:
         base = ends[start]
         part = bytes(self._text_bytes[base : ends[end]])
         texts = [part[begin - base : stop - base] for begin, stop in pairwise(ends[start : end + 1])]
-        return map(self._hole_texts.get, range(start, end), texts) if self._hole_texts else texts
+        return map(self._hole_texts.get, range(start, end), texts, strict=False) if self._hole_texts else texts
 
     def sent(self, index: int) -> MessageContent:
         """Return the time and text of a message."""
@@ -407,7 +405,7 @@ class Histories:
                 self._line += len(line) < MAX_LINE_BYTES  # a line counts with its last piece
                 try:
                     self._add_event(_decode(line), measured < 0)
-                except (msgspec.DecodeError, UnicodeError, RecursionError):
+                except msgspec.DecodeError, UnicodeError, RecursionError:
                     with contextlib.suppress(msgspec.ValidationError, UnicodeError, OverflowError):  # no client writes this
                         self._add_rare_event(line, measured < 0)
 

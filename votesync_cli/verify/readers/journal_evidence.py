@@ -4,8 +4,6 @@ Journals are read read-only and without their lock. Memory: 25 bytes per round. 
 its base checkpoint replace the deleted rounds.
 """
 
-from __future__ import annotations
-
 import os
 from array import array
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ two lines in the wrong order a violation. Elsewhere a lost `start` or `written` 
 not checked. A log without line numbers is never known to be complete.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from math import inf

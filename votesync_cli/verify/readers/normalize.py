@@ -4,8 +4,6 @@ Only copies are normalized, and the report says so. A project's own file is chec
 does not grow with the file or its lines.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gzip
 import io

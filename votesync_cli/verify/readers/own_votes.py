@@ -7,8 +7,6 @@ of a process belongs to the project up to its last digest that is in a journal, 
 A process that saw a decided round being replaced therefore keeps that evidence, and so does the one that proposed the round.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 

@@ -1,7 +1,5 @@
 """Finds the lines of a file that a message quotes, and makes them readable."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import BinaryIO

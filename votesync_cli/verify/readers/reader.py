@@ -5,8 +5,6 @@ There are two paths. The fast one splits a chunk with one regular expression, an
 between the blocks. Any other chunk is read line by line, to find out what is wrong with it.
 """
 
-from __future__ import annotations
-
 import re
 from bisect import bisect_right
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """Finds the messages that have no answer in the clients' histories. They break no rule, but the run has not finished."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 from votesync_cli.unanswered_message import UnansweredMessage

@@ -4,8 +4,6 @@ Any line may be missing or be read twice, so the index holds only what lines say
 or the absence of lines is left to `log_order`. Memory: one to two kilobytes per round.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_right
 from collections import Counter
@@ -373,9 +371,9 @@ def decode_event(line: bytes) -> Event | None:
     try:
         event: Event = _decode_json(line)
         is_event = event["event"] in EVENT_TYPES and isinstance(event["node"], int) and isinstance(event["ts"], (int, float))
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         return None
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         return votelog.decode(line)
     if is_event:
         return event

@@ -1,7 +1,5 @@
 """Turns the facts about a run into findings, and lets `decide` give the result. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from itertools import pairwise
 

@@ -3,8 +3,6 @@
 That is messages, or the lines that were appended to a file of the user's own, or the turns at one that is rewritten.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from votesync_cli.result import plural

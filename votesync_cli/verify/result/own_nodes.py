@@ -3,8 +3,6 @@
 Such a cluster is a service: it has no end, and it goes on while a minority of its nodes is down.
 """
 
-from __future__ import annotations
-
 from votesync_cli.result import plural
 from votesync_cli.verify.finding import Code, Finding, Findings, Question, on_messages, on_run
 from votesync_cli.verify.promises import RULES

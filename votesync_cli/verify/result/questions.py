@@ -4,8 +4,6 @@ A `check_…` function yields all that the facts say on its question, and ends w
 The worst reply is the answer. Jepsen composes its checkers in the same way.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from votesync_cli.result import plural

@@ -1,7 +1,5 @@
 """All that one check knows of a run: its stored facts and its present state."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 

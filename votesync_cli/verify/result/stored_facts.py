@@ -1,7 +1,5 @@
 """The facts that a run stores. They stay true, and a run only adds to them. The names of the fields are JSON keys."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Literal

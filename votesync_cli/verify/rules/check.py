@@ -1,7 +1,5 @@
 """Runs all rules in one pass over the file and builds the report. A counterexample may need a short second pass."""
 
-from __future__ import annotations
-
 import os
 import tempfile
 import time

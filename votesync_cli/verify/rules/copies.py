@@ -3,8 +3,6 @@
 The copies may grow while they are read.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack

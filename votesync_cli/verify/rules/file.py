@@ -3,8 +3,6 @@
 For speed, each rule first checks a whole batch with builtins. Only if that fails does it check the blocks one by one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from decimal import Decimal
 from functools import partial
@@ -167,7 +165,7 @@ class RoundOrderChecker:
         if not self._has_compared_times:
             self._has_compared_times = any(starmap(ne, compress(pairwise(times), map(not_, islice(batch.gaps, 1, None)))))
         # One byte per pair of neighbours, so that `find` can jump to the few pairs that need a closer look.
-        in_order = bytes(map(self._is_in_order, times, islice(times, 1, None)))
+        in_order = bytes(map(self._is_in_order, times, islice(times, 1, None), strict=False))
         index = in_order.find(0)
         while index >= 0:
             if not batch.gaps[index + 1]:
@@ -284,7 +282,9 @@ class SessionOrderChecker:
                 self._first_number[session] = int(batch.texts[batch.sessions.index(session)])
                 counters[session] = count(self._first_number[session])
             # For speed, builtins compare each text with the next value of its session's counter.
-            is_consecutive = all(map(eq, map(int, batch.texts), map(next, map(counters.__getitem__, batch.sessions))))
+            is_consecutive = all(
+                map(eq, map(int, batch.texts), map(next, map(counters.__getitem__, batch.sessions)), strict=False)
+            )
         except ValueError:  # an empty text, or one of more digits than `int` accepts
             is_consecutive = False
         if not is_consecutive:

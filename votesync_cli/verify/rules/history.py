@@ -4,8 +4,6 @@ A block is covered if it is a recorded message (see `matching`). A batch in whic
 sessions is checked at once; otherwise each block is looked up.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from itertools import accumulate
@@ -125,7 +123,7 @@ class HistoryChecker:
         latest = self._latest.get(clock)
         # For `real-time`: no block may be acknowledged before the latest send of the blocks that precede it.
         newest = list(accumulate(invoked, max, initial=latest.invoked if latest else 0))
-        if not all(map(le, newest, acked)):
+        if not all(map(le, newest, acked, strict=False)):
             return False
         if newest[-1] > newest[0]:
             self._latest[clock] = _LatestSent(newest[-1], batch, invoked.index(newest[-1]))

@@ -4,8 +4,6 @@ Journals are read after the file: everything in the file is decided, so a majori
 differs from the file proves a violation. One that lacks a round proves nothing, unless the journals of all voters are complete.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from bisect import bisect_right

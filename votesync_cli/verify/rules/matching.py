@@ -5,8 +5,6 @@ of the text protocol can write under any name. So the acknowledged messages must
 block between them proves nothing, unless the history says that no other client uses the name.
 """
 
-from __future__ import annotations
-
 import re
 from enum import Enum, auto
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 Most of these functions read the file again, and only if the first pass has seen a sign of the mistake. They change no verdict.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence

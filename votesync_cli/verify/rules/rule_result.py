@@ -1,7 +1,5 @@
 """What a rule returns: its violations, and how much its evidence covers."""
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """`one-writer` for nodes that print ENTER and LEAVE: no two of them are in their critical sections at once."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime

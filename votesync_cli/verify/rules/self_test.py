@@ -4,8 +4,6 @@ Each kind of damage must be detected by one of the rules that it breaks, unless 
 For each rule, there is a damage that this very rule must detect.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import tempfile
@@ -13,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import copy as shallow_copy
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any, TypeVar
 
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.result import CommandResult, Table
@@ -37,7 +35,7 @@ _SESSION_RULES = ("session-order", "no-loss", "no-invention")
 
 
 @dataclass(frozen=True, slots=True)
-class TrialDamage(Generic[Data, Location]):
+class TrialDamage[Data, Location]:
     """One way to damage evidence, and the rules that it may break; `make` returns None if it does not apply.
 
     `make` gets a file and a pair of its blocks, or the lines of a client's history and the index of a block's `invoke`.

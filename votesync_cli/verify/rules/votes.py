@@ -1,7 +1,5 @@
 """The rules that need the vote logs: `majority` here, and `one-writer` in `rules_writers`."""
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_right
 from collections.abc import Mapping, Sequence

@@ -17,8 +17,6 @@ These are not violations: A writer that does not know yet that its grant was sup
 offset. A node's `turn` line may list turns that it wrote under an earlier attempt of the same round.
 """
 
-from __future__ import annotations
-
 import json
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Sequence

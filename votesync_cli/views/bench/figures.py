@@ -1,7 +1,5 @@
 """The parts of `bench` that do no I/O: the load plan, the growth rate of the shared file, and the result."""
 
-from __future__ import annotations
-
 import itertools
 from collections import Counter, deque
 from collections.abc import Mapping, Sequence

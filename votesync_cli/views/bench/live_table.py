@@ -1,7 +1,5 @@
 """The live table of `bench` on stderr, which is removed at the end."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import time

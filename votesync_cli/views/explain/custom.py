@@ -1,7 +1,5 @@
 """Explains a message of nodes that log no votes: what its client did, and what the nodes did meanwhile. Does no I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator
 from dataclasses import replace

@@ -8,8 +8,6 @@ Every step is based on the vote logs or the client histories; `missing` names wh
 the `Recording`.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Finds a line, a round or a message in the file and in the logs, and explains it. Only what it needs is decoded. No I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator
 from io import BytesIO

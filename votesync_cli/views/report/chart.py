@@ -1,7 +1,5 @@
 """Charts as SVG: axes with round ticks, lines, steps, bars, markers, a legend. `report.css` colors their classes. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from html import escape
 from itertools import pairwise

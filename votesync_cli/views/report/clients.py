@@ -4,8 +4,6 @@ A message is *overtaken* if another client's message that was sent later comes b
 later the latest such message was sent. A *pair* is a message and one that overtook it.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections import Counter
 from collections.abc import Mapping, Sequence

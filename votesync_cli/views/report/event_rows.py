@@ -1,7 +1,5 @@
 """The rows of the report's table of events. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 

@@ -3,8 +3,6 @@
 A highlight is a few consecutive rounds; overlapping ones are merged. Only the most interesting ones are drawn.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -1,7 +1,5 @@
 """Finds the long idle times of a run, which its plots shorten. Does no I/O. Times are in microseconds."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from votesync_cli.views.stats import TimeGrid, make_time_grid

@@ -1,7 +1,5 @@
 """The report as GitHub Markdown: the texts and tables of the page, without pictures. Does no I/O."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from textwrap import dedent

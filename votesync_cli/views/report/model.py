@@ -3,8 +3,6 @@
 Times are in microseconds after the start of the run. `missing` explains what is missing from its sections.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, fields, is_dataclass, replace

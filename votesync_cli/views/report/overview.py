@@ -1,7 +1,5 @@
 """The chart of the whole run: throughput, below rows for the faults, delays, added nodes, outages and leaders. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from votesync_cli.evidence.votelog.incidents import FaultSpan

@@ -1,7 +1,5 @@
 """The report as a single HTML page without scripts or external resources. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

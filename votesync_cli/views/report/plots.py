@@ -3,12 +3,10 @@
 Nothing depends on color alone: lines have dashes and markers, areas are hatched, and both have a legend.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import accumulate, pairwise
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from votesync_cli.evidence.votelog.incidents import FaultSpan
 from votesync_cli.evidence.votelog.text import format_duration
@@ -40,7 +38,6 @@ MAX_DESCRIBED = 12  # items in a description
 TIME_LABEL = "seconds since the start"
 WAIT_LABEL = "from the first attempt to the acknowledgement"
 _Series = Mapping[TimeGrid, Sequence[Distribution | None]]  # the intervals of each plotted part of the run
-_Period = TypeVar("_Period", FaultSpan, LeadershipPeriod)
 
 
 class Plot(NamedTuple):
@@ -185,7 +182,7 @@ def _time_scale(model: RunReport, width: int) -> Scale:
     return time_scale([(part.grid.start, part.grid.end) for part in model.plotted], width // 80)
 
 
-def _select_visible(model: RunReport, periods: Iterable[_Period]) -> list[_Period]:
+def _select_visible[Period: (FaultSpan, LeadershipPeriod)](model: RunReport, periods: Iterable[Period]) -> list[Period]:
     """Return the periods that lie on the time axis, at least in part."""
     start = model.plotted[0].grid.start
     end = model.plotted[-1].grid.end

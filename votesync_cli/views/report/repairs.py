@@ -1,7 +1,5 @@
 """Finds when the nodes repaired the file, their journals and their checkpoints. Does no I/O."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Goes through the rounds of a run once, a window at a time, and keeps only what the report needs of them. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 

@@ -1,7 +1,5 @@
 """Summarizes a run in a few sentences: who sent how much, what failed, what was repaired, and what was lost. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 from math import inf

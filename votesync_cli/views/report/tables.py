@@ -3,8 +3,6 @@
 Numbers have units, and long tables are shortened with a note.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace

@@ -4,8 +4,6 @@ A section does not say what was written in it, and the logs need not begin with 
 section of its writer that lies between its sending and its answer, or none.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections import defaultdict, deque

@@ -5,8 +5,6 @@ prints, at most ten times a second. If it cannot keep up, the follower waits. No
 so a slow terminal or pipe never slows the cluster.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import sys

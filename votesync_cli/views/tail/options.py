@@ -1,7 +1,5 @@
 """What `tail` was asked to show."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from votesync_cli.evidence.votelog.stream import Selection

@@ -1,7 +1,5 @@
 """Adds the lines of a file in the user's own format to what `tail` shows. The file says neither who wrote them nor when."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator

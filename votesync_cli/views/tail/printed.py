@@ -1,7 +1,5 @@
 """Prints the output of custom nodes that log no votes, in the order of time, events about their links, and their rounds."""
 
-from __future__ import annotations
-
 import heapq
 import json
 import math

@@ -1,7 +1,5 @@
 """Prints what `tail` shows: the table with the messages, one dense line for each round, or sentences."""
 
-from __future__ import annotations
-
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Counts the lines that a service repeats, so that a node in a loop does not fill the terminal. Does no I/O."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator

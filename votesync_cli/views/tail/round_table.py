@@ -1,7 +1,5 @@
 """The default table of `tail`: for each round, who voted, and which messages were written by whom, in order."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime, tzinfo
 from typing import NamedTuple
@@ -117,7 +115,7 @@ class MessageTable:
             blocks = self._read_messages(view)
             rows = list_messages(view, blocks, self._zone, MAX_PIPED_MESSAGES if self._is_piped else MAX_MESSAGES)
             if not self._is_piped:  # a program gets only the writer's name
-                rows = [*map(_mark_handover, rows, rows[1:]), rows[-1]]
+                rows = [*map(_mark_handover, rows, rows[1:], strict=False), rows[-1]]
                 widths |= {"Round": 8, "Writer": 7}  # the arrow takes no room from the message
         has_client_column = total_width >= CLIENT_COLUMN_FROM
         if has_client_column:

@@ -1,7 +1,5 @@
 """What `tail` says on stderr about a run of the user's nodes: that they are silent, that one has failed, or how it ends."""
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Sequence

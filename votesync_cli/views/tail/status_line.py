@@ -3,8 +3,6 @@
 It is an ordinary last line that is erased before anything else is printed, so the terminal scrolls and resizes as usual.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Iterable, Sequence
 

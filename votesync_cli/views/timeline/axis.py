@@ -4,8 +4,6 @@ Rounds take milliseconds and are many milliseconds apart, so on a linear scale m
 distance between two events grows with the logarithm of the time, and idle time is shortened (`breaks`).
 """
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from collections.abc import Sequence
 from itertools import accumulate, pairwise

@@ -4,8 +4,6 @@ The result depends only on the items, and not on the order in which the logs of 
 than what was built already, the builder goes back to a copy of the history from before that item, and builds the rest again.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left, bisect_right
 from collections import deque

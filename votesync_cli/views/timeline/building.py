@@ -1,7 +1,5 @@
 """Builds the timeline and the interactive page of a run, and saves pages."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path

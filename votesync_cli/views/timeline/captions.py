@@ -3,8 +3,6 @@
 A caption has at most two sentences, so whatever needs several returns a list, with the most important one first.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 
 from votesync_cli.evidence.votelog.cluster_state import ClusterState

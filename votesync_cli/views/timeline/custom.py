@@ -4,8 +4,6 @@ Its rounds are those of the file. No log says when a round was written, so it is
 writer after its message was sent, or else at its acknowledgement.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict, deque
 from collections.abc import Mapping, Sequence

@@ -4,8 +4,6 @@ Each node and each client session has a lane. Messages are not logged, so arrows
 (docs/guides/timeline.md). Times are in microseconds after `origin`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple

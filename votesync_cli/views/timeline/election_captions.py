@@ -1,7 +1,5 @@
 """The page's sentences about an election: who asks, who votes, who refuses and why, and who wins. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 from votesync_cli.evidence.votelog import events

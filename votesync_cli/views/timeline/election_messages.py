@@ -12,8 +12,6 @@ So a message whose arrival nobody logs is drawn too, and ends halfway. Requests 
 newest equal request. If only the arrival is logged, the message takes no time.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from votesync_cli.evidence.votelog import events

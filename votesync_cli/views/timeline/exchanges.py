@@ -4,8 +4,6 @@ These nodes have no rounds that the page could play. It plays *exchanges* instea
 and writes that follow each other closely. An exchange has the row of a round, with its messages as one more field.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """What the page says and draws of faults: their list, their links, the sides of a partition, and each change. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from operator import attrgetter
 from typing import Any

@@ -4,8 +4,6 @@ A frame is the one value from which the ring, the header, the logs and the capti
 round of each log, which changes with every round and is kept as points of progress. Times are in microseconds after `origin`.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections.abc import Container, Iterable, Mapping, Sequence

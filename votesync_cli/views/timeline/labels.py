@@ -3,8 +3,6 @@
 The diagram and the report's chart draw faults this way. All positions are in pixels.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from html import escape
 from typing import NamedTuple

@@ -4,8 +4,6 @@ Each module becomes a function that returns its exports, so it keeps its own sco
 from relative paths, and `export` before `const`, `function` or `class`.
 """
 
-from __future__ import annotations
-
 import posixpath
 import re
 from collections.abc import Callable

@@ -4,8 +4,6 @@ The same page (templates/page) shows a recorded run and a running cluster. It ge
 A live page then gets more `rounds` and `states`, and all of `between` again whenever that changes. Times are in microseconds.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -1,7 +1,5 @@
 """Passes a recorded run to the `PageBuilder`: at once, or one window of rounds at a time if it is long. Does no I/O."""
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from typing import Any

@@ -3,8 +3,6 @@
 Arrows that would make a cycle are skipped. They exist because an event may be logged slightly after what it caused.
 """
 
-from __future__ import annotations
-
 import json
 from collections import defaultdict, deque
 from collections.abc import Iterator, Sequence

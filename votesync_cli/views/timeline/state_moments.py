@@ -16,8 +16,6 @@ The rules:
 Times are on the axis of the events.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple

@@ -3,8 +3,6 @@
 Colors follow the reader's light or dark scheme, and every kind also has its own shape or dashes.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from html import escape

@@ -3,8 +3,6 @@
 A round takes a few lines: its ballot, its decision with the votes, one line for each writer's turn, and its completion.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import chain

@@ -3,8 +3,6 @@
 A counterexample quotes lines of the file, of histories or of vote logs. Each of them leads to a round or a time.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from typing import Any

@@ -1,7 +1,5 @@
 """What `who` can tell about custom nodes: the critical sections that they print, and the leader that they report. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, NodeStatus, name_nodes

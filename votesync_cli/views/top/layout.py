@@ -1,7 +1,5 @@
 """Divides the height of the screen among the parts of `top`, so that none is pushed off the screen. Does no I/O."""
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 # In lines, with the headings:

@@ -1,7 +1,5 @@
 """A list of lines with a cursor. It redraws only the lines that change: Textual's own table takes three times as long."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import ClassVar

@@ -3,8 +3,6 @@
 The app draws snapshots and runs commands. It knows nothing of engines and logs. Everything slow runs in threads.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from functools import partial

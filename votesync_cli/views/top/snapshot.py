@@ -1,7 +1,5 @@
 """The current state of a cluster, as shown by `top` and `who`, from its nodes' status and their recent vote logs. No I/O."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter, deque
 from collections.abc import Iterable, Iterator, Mapping

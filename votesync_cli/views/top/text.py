@@ -1,7 +1,5 @@
 """The output of `top` as text: one snapshot, or the changes in words. The full-screen view is in `views/tui`."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable, Iterator
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Watches a running cluster for `top` and `who`, and runs the actions bound to the keys of `top`."""
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence

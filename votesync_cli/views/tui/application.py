@@ -1,7 +1,5 @@
 """The base of all full-screen views: it uses the terminal's own colours, and restores the terminal however the app ends."""
 
-from __future__ import annotations
-
 import asyncio
 import os
 import signal

@@ -1,7 +1,5 @@
 """Screens with text to scroll through: an explanation, a log, the space-time diagram."""
 
-from __future__ import annotations
-
 import io
 import re
 from collections.abc import Callable, Iterable, Sequence

@@ -1,7 +1,5 @@
 """Gives Compose's reason for a file that votesync refuses too. votesync may see only what follows from the mistake."""
 
-from __future__ import annotations
-
 import copy
 from pathlib import Path
 

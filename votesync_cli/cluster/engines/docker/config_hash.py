@@ -4,8 +4,6 @@ Only compose can compute it, so compose is run if it is installed. With any othe
 recreate every container.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Iterator
 

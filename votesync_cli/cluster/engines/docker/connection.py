@@ -1,7 +1,5 @@
 """Connects to the Docker Engine that the docker command would use."""
 
-from __future__ import annotations
-
 import math
 import os
 import re

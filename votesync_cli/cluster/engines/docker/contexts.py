@@ -3,8 +3,6 @@
 The SDK looks for contexts beside config.json, and finds none if that file is missing, as it is after `docker context create`.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

@@ -3,8 +3,6 @@
 The dictionaries are those of the Docker Engine API (`POST /containers/create`, `GET /containers/{id}/json`).
 """
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import Iterable, Mapping, Sequence

@@ -4,8 +4,6 @@ If this machine is on the node's network, it connects directly. Docker Desktop, 
 elsewhere. There the connection goes through the container of `links`, or else through one that exists only for that purpose.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading

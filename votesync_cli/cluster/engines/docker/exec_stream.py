@@ -1,7 +1,5 @@
 """The connection to a command that `docker exec` has started: one socket for every kind of engine, and its frames."""
 
-from __future__ import annotations
-
 import contextlib
 import socket
 import threading

@@ -4,8 +4,6 @@ If containers share this machine's kernel, a request goes straight to the node's
 milliseconds. Otherwise a command in the container sends it. That starts three processes and Python, and can take seconds.
 """
 
-from __future__ import annotations
-
 import json
 import socket
 import time
@@ -36,7 +34,7 @@ def ask_directly(pid: int, data_dir: str, name: str, request: dict[str, object],
         return admin_client.send_request(data_dir, request, timeout, f"/proc/{pid}/root")
     except TimeoutError:
         raise no_response_error(name, timeout) from None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         log_suppressed_error()
         return None
 

@@ -5,8 +5,6 @@ if it was started from this directory and is or was a node or client of this fil
 is left alone.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
@@ -165,7 +163,7 @@ def is_orphan(project: ComposeProject, summary: Mapping[str, Any]) -> bool:
     files = [project.directory / decode_path(path) for path in labels.get(CONFIG_FILES, "").split(",") if path]
     if not project.services:
         return bool(files) and (is_same_path(files[0], project.file) or not files[0].exists())
-    return len(files) == len(project.files) and all(map(is_same_path, files, project.files))
+    return len(files) == len(project.files) and all(map(is_same_path, files, project.files, strict=False))
 
 
 def is_listed_in_own_peers(details: Mapping[str, Any]) -> bool:

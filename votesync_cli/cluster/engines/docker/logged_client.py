@@ -1,7 +1,5 @@
 """The SDK's client, with each request in the debug log."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 from urllib.parse import urlsplit

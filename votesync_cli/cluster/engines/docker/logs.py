@@ -7,8 +7,6 @@ which containers run, reopens or closes streams, joins chunks, and drops duplica
 the time alone does not identify a line.
 """
 
-from __future__ import annotations
-
 import contextlib
 import heapq
 import math

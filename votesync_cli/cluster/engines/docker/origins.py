@@ -1,7 +1,5 @@
 """Asks a Docker Engine from which compose files the containers of a directory were created."""
 
-from __future__ import annotations
-
 import contextlib
 from pathlib import Path
 from typing import Any

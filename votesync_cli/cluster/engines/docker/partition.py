@@ -5,8 +5,6 @@ vanish without an error, as in a real partition, and published ports keep workin
 from inside the same network namespace, so the programs themselves get no privilege.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor

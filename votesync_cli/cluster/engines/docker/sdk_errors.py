@@ -3,8 +3,6 @@
 The Docker Engine describes most problems only in prose, so that is matched; an unknown sentence is passed on as it is.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 import traceback

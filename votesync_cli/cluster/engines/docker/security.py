@@ -1,7 +1,5 @@
 """Translates a service's `security_opt` for the Docker Engine API, as docker compose does."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Finds out whether a container ignores SIGTERM. Its process 1 does, unless the program has asked for that signal."""
 
-from __future__ import annotations
-
 import posixpath
 import re
 import signal

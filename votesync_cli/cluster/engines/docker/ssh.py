@@ -5,8 +5,6 @@ cannot run commands in containers or cancel a stream. Here each connection is a 
 for an engine on this machine.
 """
 
-from __future__ import annotations
-
 import io
 import shlex
 import shutil
@@ -160,7 +158,7 @@ class _Connection(urllib3.connection.HTTPConnection):
             if tunnel.exit_code:
                 raise _tunnel_error(self._address, tunnel) from None
             raise
-        except (TimeoutError, KeyboardInterrupt):
+        except TimeoutError, KeyboardInterrupt:
             tunnel.abort()  # it may wait for a password, or for a host that is gone
             raise
 

@@ -1,7 +1,5 @@
 """Runs one of Docker's own programs, and keeps what it prints."""
 
-from __future__ import annotations
-
 import os
 import re
 import subprocess

@@ -4,8 +4,6 @@ One process in the container copies bytes for as long as the connection lasts. I
 container may be of any release.
 """
 
-from __future__ import annotations
-
 import contextlib
 import socket
 from collections.abc import Sequence

@@ -7,8 +7,6 @@ under `.votesync/local/<project>/`: `state.json`, a log for each service, and th
 `restart:` in the compose file has no effect: a killed node stays down until `start`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import dataclasses
 import os

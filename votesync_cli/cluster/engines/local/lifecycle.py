@@ -12,8 +12,6 @@ Both processes have a "marker" in their environment, which identifies one start 
 The main process of a custom node may be a script, so every signal also goes to the processes that it has started.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import os
 import signal

@@ -4,8 +4,6 @@ Containers all get the same PEERS, and the relay recognizes a sender by its IP a
 here each link gets a port of its own, and each node a PEERS with the ports of its links.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from node_runtime.protocol.config import Address, format_links, format_peers, parse_links, parse_peers

@@ -1,7 +1,5 @@
 """Finds the ports on which a local node listens."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Mapping
 

@@ -4,8 +4,6 @@ A reservation is a lock on a file that names the project. Its services inherit t
 reserved while its node is down. While all of them are down, the project's record says which ports are its own.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

@@ -4,8 +4,6 @@ The marker names the project, the service and this start of it. Every process of
 systems that hide the environment of other processes (macOS), it is also on the command line of the service's supervisor.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import signal

@@ -4,8 +4,6 @@ Containers reach each other by service name; here every `<service>:<port>` becom
 the container become those of the directories that are mounted there.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import os
 import shutil

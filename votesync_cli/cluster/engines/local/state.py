@@ -6,8 +6,6 @@ without pids, whose processes are then found by their marker.
 Running nodes read their peers' addresses from this file, whichever version has written it (invariant 122).
 """
 
-from __future__ import annotations
-
 import errno
 import json
 import os

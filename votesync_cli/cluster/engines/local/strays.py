@@ -1,7 +1,5 @@
 """Finds the processes that a custom node has left in the background, with neither its marker nor a parent that has it."""
 
-from __future__ import annotations
-
 import os
 import signal
 from pathlib import Path

@@ -3,8 +3,6 @@
 The clients have a recorder of their own, so that their start does not interrupt that of the nodes.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path
@@ -33,7 +31,7 @@ def restart_time_recorder(directory: Path, state: LocalState, role: str, user: t
     command = ["/bin/sh", "-c", _LAUNCHER, f"{role}_times", sys.executable, "-I", "-S", str(_PROGRAM), ".", *services]
     try:
         run_program(command, cwd=directory, capture_output=True, start_new_session=True, check=True, **as_user(user))
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         log_suppressed_error()
         print_note(f"Cannot start the process that records when the {role}s print. Their lines may be out of order.")
 

@@ -1,7 +1,5 @@
 """The operator's connection to the supervisor of a service on another host (docs/internals/node-protocols.md)."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

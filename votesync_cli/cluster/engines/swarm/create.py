@@ -3,8 +3,6 @@
 The node's code is mounted as a config and its keys as secrets, so the hosts need only an image with Python.
 """
 
-from __future__ import annotations
-
 import io
 import math
 import zipfile

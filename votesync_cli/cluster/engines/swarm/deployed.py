@@ -1,7 +1,5 @@
 """A service as the swarm reports it: its host, and whether its container runs. Its supervisor reports everything else."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

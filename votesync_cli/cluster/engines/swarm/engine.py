@@ -4,8 +4,6 @@ Swarm has no exec, kill or pause on another host, and its logs are unordered. So
 answers the operator (`node_runtime/supervisor/service.py`), also while its node is dead or paused.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import secrets

@@ -3,8 +3,6 @@
 A node's file is known by its *fingerprint*: its size and the hash of its last bytes. After `down`, a marker has it.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Collection, Mapping, Set

@@ -3,8 +3,6 @@
 A supervisor starts its node by itself only if there is a journal. The managers keep a marker for each node that has had one.
 """
 
-from __future__ import annotations
-
 from concurrent.futures import Future, ThreadPoolExecutor
 
 from votesync_cli.cluster.engines.polling import poll_for

@@ -4,8 +4,6 @@ A service stays where its journal is. So its host has the label `votesync.<proje
 and lets the next `up` find the same volume. To move a service by hand, move the label.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

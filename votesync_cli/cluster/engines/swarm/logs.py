@@ -4,8 +4,6 @@ A log only grows, so only new bytes are fetched. Several programs may do that at
 at the same offsets. Lines that the supervisor deleted before they were fetched are a hole in the copy too.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re

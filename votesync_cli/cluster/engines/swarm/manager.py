@@ -4,8 +4,6 @@ A manager that rejoins after a partition can force an election, during which the
 retried for a while.
 """
 
-from __future__ import annotations
-
 import copy
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Copies the files of services on other hosts to where the compose file mounts them, so that every command finds them."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import time

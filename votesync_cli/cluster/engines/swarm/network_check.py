@@ -3,8 +3,6 @@
 The probes are services of a temporary project. They run no node, and are removed at the end.
 """
 
-from __future__ import annotations
-
 import contextlib
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Tells the user where data is that stays on the hosts, and how to read it there with Docker alone."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection, Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Assigns each service to a host, with the host labels that `labels` describes."""
 
-from __future__ import annotations
-
 import secrets
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Checks before `up` that a project can run in this swarm, and reads from the swarm what its directory lacks."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 

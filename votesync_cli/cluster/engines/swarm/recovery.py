@@ -1,7 +1,5 @@
 """Moves the journals between this machine and the hosts, for `recover` and for a cluster that comes from this machine."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

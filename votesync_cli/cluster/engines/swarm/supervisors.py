@@ -1,7 +1,5 @@
 """Finds the supervisors of a project's services and connects to them, also while the swarm's managers have no majority."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -1,7 +1,5 @@
 """Reads parts of the files in a service's volume through its supervisor, and keeps no copy on this machine."""
 
-from __future__ import annotations
-
 import contextlib
 
 from votesync_cli.cluster.engines.swarm.connection import SupervisorConnection, SupervisorReply

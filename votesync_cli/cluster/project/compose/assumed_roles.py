@@ -5,8 +5,6 @@ start. The other services that the project builds are the clients, except those 
 service's `x-votesync` takes precedence. If the user has declared the file, that takes the place of `shared_data`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Finds a service that is like the nodes in all but its mount. Such a mistake may make it count as a client."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -3,8 +3,6 @@
 Scalars, variables and further files are read as docker compose reads them. Unlike in plain YAML, a key given twice is an error.
 """
 
-from __future__ import annotations
-
 import functools
 from collections.abc import Collection, Mapping
 from typing import Any, NamedTuple, NoReturn

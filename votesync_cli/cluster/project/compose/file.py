@@ -4,8 +4,6 @@ The file works with docker-compose 1.29 and with compose v2, so it has no `versi
 says that votesync wrote it and contains a digest of the rest, which reveals later edits.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Finds out what of a compose file is the user's: which programs, which directories, and what only Compose can start."""
 
-from __future__ import annotations
-
 import os
 import posixpath
 from collections.abc import Iterator, Sequence

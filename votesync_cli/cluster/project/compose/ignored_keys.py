@@ -1,7 +1,5 @@
 """Finds the settings of a service that votesync ignores, so that each of them gets a warning."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

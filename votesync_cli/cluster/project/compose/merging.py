@@ -4,8 +4,6 @@ Mappings are merged, lists are concatenated, and other values are replaced. The 
 that votesync reads. `select_parts` leaves out the values of all other keys first, so their syntax does not matter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 

@@ -1,7 +1,5 @@
 """Explains why a compose file has no node: what its services mount, and what would make them nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Words the notes on a compose file: which roles were assumed, and which of its parts votesync ignores."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from functools import cache
 from pathlib import Path

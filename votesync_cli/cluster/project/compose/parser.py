@@ -4,8 +4,6 @@ Only what votesync acts on is read. `ignored_keys` finds the rest, so that no ed
 neither a node nor a client, only enough is merged and read to know that.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import posixpath

@@ -1,7 +1,5 @@
 """Collects the names under which the services of a compose file can reach each other."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from typing import Any

@@ -1,7 +1,5 @@
 """Reads one item of a service's `ports`, in the short or the long syntax of docker compose."""
 
-from __future__ import annotations
-
 import ipaddress
 import re
 from typing import Any

@@ -1,7 +1,5 @@
 """Suggests the `generate` command that writes a compose file again, with the options that the file has stored."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from pathlib import Path

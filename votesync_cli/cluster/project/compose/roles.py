@@ -1,7 +1,5 @@
 """Sorts the services of a compose file into those of the cluster and the others, and decides the kind of its nodes."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Reads unquoted scalars as docker compose does: as YAML 1.2, where `12:30` and `yes` are strings, with Go's number format."""
 
-from __future__ import annotations
-
 import re
 from datetime import datetime
 from decimal import Decimal

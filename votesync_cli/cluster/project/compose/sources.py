@@ -3,8 +3,6 @@
 Of the parent directories, it considers only those where votesync was used, since a foreign compose file is no cluster.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 Settings are checked with the node's own parser (`NodeConfig.from_env`), so the node accepts whatever passes here.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import NamedTuple, NoReturn, TypeVar
@@ -199,7 +197,9 @@ def _check_unique(source: ComposeDocument, services: Sequence[Service], variable
             _fail(source, service, variable, problem, f"Give each of them its own {variable}.")
 
 
-def _parse_config(source: ComposeDocument, service: Service, read: Callable[[Mapping[str, str]], T]) -> T:
+def _parse_config[T: (NodeConfig, LoadConfig, LinksConfig)](
+    source: ComposeDocument, service: Service, read: Callable[[Mapping[str, str]], T]
+) -> T:
     try:
         return read(service.environment)
     except ConfigError as error:

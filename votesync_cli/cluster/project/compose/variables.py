@@ -1,7 +1,5 @@
 """Variables as in docker compose: `${NAME:-default}` in a string, and the env files that set them (`.env`, `env_file`)."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping
 

@@ -3,8 +3,6 @@
 The parser is libyaml, on which docker compose's parser is based. Unlike PyYAML's own, it allows tabs between tokens.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import lru_cache

@@ -3,8 +3,6 @@
 Public images need no login, and a pull that does need one fails with the registry's own message.
 """
 
-from __future__ import annotations
-
 import contextlib
 import warnings
 from collections.abc import Iterator
