@@ -2,7 +2,10 @@
 
 Each folder answers one question, and imports only those below it:
 
-    lab/         What can I try with a cluster?      `Cluster` and the pytest plugin, demo, grade, compare, the live page
+    live/        What happens right now?             the server of the live page
+    demo/        What can I show a class?            scenarios, played step by step
+    grading/     How good is a student's node?       grade, compare, and the teachers' scripts
+    lab/         How does a program get a cluster?   `Cluster` and the pytest plugin
     commands/    What can I type?                    one module for each command; `app` lists them
     views/       How is it shown?                    tail, top, timeline, report, explain, bench
     operations/  How is a project changed?           start, remove, recover, send
@@ -10,11 +13,13 @@ Each folder answers one question, and imports only those below it:
     evidence/    What happened?                      vote logs and recorded runs
     verify/      Was it right?                       the checker
     cluster/     What should run, and what does?     the compose file, the engines, and the plan that brings them together
+    output/      How does text reach a terminal?     streams, progress, suggested commands
+    support/     What does every folder need?        other programs, the operating system, the debug log
 
 For example, `commands/up` calls `operations/up`. That reads the file with `cluster/project`, plans the changes with
 `cluster/deploy`, and has one of `cluster/engines` make them. The command returns a result, and `views/page` prints it.
 
-The modules beside the folders are the words that all of them use: `errors`, `result`, `progress`, `advice` and the like.
+`errors`, `result` and `global_options` have the values that all commands use.
 """
 
 from votesync.own_runtime import add_finder_if_hidden  # before any module imports `node_runtime`
