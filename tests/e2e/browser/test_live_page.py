@@ -93,8 +93,8 @@ def test_the_longest_message_that_the_form_accepts_is_shown_whole(page):
     expect(page.locator("#entries .mine span")).to_have_text(text)
 
 
-def test_a_message_that_is_higher_than_the_list_can_be_scrolled(page):
-    page.set_viewport_size({"width": 390, "height": 664})
+def test_a_message_that_is_higher_than_the_list_can_be_scrolled(open_page, server):
+    page = open_page(server["url"], 390, 664)
     write(page, "W" * 200)
     expect(page.locator("#entries .mine span")).to_have_text("W" * 200)
     expect(page.locator("#waiting li")).to_have_count(0)
