@@ -28,7 +28,7 @@ from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.logs import ClusterLogs
 from votesync_cli.result import plural
 from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
-from votesync_cli.unanswered_message import UnansweredMessage
+from votesync_cli.support.unanswered_message import UnansweredMessage
 from votesync_cli.verify.promises import RULES, VOTES
 from votesync_cli.verify.readers.client_starts import ClientStart, ClientStarts
 from votesync_cli.verify.readers.history import Histories, read_histories

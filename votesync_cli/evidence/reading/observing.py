@@ -37,7 +37,7 @@ from votesync_cli.evidence.runs.verdicts import OUTDATED, RunVerdict, update_ver
 from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.support.jsonlines import parse_json_lines, pick_attributes
 from votesync_cli.support.printed_errors import escape_for_terminal, find_main_error
-from votesync_cli.unanswered_message import UnansweredMessage
+from votesync_cli.support.unanswered_message import UnansweredMessage
 from votesync_cli.verify.result.questions import describe_unfinished_work
 from votesync_cli.verify.result.run_facts import IdleNode
 from votesync_cli.verify.result.stored_facts import FileState, ServiceFailure, StoredFacts

@@ -8,7 +8,7 @@ from pathlib import Path
 from node_runtime.client.history import read_events
 from votesync_cli.cluster.engines.log_files import read_last_lines
 from votesync_cli.evidence.runs.extent import files_in
-from votesync_cli.unanswered_message import UnansweredMessage
+from votesync_cli.support.unanswered_message import UnansweredMessage
 
 _READ_LINES = 1000
 

@@ -42,7 +42,7 @@ from votesync_cli.evidence.votelog.text import format_duration
 from votesync_cli.output.advice import advise_fresh_start, format_command
 from votesync_cli.result import PagePart, Quote, join_parts, plural
 from votesync_cli.support.printed_errors import escape_for_terminal
-from votesync_cli.unanswered_message import UnansweredMessage
+from votesync_cli.support.unanswered_message import UnansweredMessage
 
 MAX_SESSIONS = 5  # further ones are only counted
 STALL_SECONDS = 5.0  # for which the file has to be unchanged before a run counts as stalled

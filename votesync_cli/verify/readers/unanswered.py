@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from votesync_cli.unanswered_message import UnansweredMessage
+from votesync_cli.support.unanswered_message import UnansweredMessage
 from votesync_cli.verify.readers.history import NEVER, Histories, SessionHistory
 from votesync_cli.verify.readers.reader import BlockBatch
 
