@@ -51,7 +51,7 @@ def server(tmp_path_factory):
 def play(open_page, server):
     """Play a schedule. Return the second of the shown moment, and the header's text, each by the second of the frame."""
     page = open_as_presenter(open_page, server)
-    page.wait_for_function("() => votesync.run.rounds.length && votesync.player.picture")
+    page.wait_for_function("() => votesync.run.rounds.length && votesync.player.picture && votesync.player.hasContact")
 
     def play_schedule(schedule, seconds, *actions):
         frames = page.evaluate(PLAY, {"schedule": schedule, "seconds": seconds, "actions": actions})
