@@ -56,10 +56,11 @@ def test_an_unchanged_up_and_down_through_compose_need_few_requests(
 
     unchanged = list_requests(cluster, "up", *UP)
     removal = list_requests(cluster, "down")
-    assert len(unchanged) <= 42
+    last_lines = 5 * 5  # once the file has stopped, both commands record what each of the five nodes has printed
+    assert len(unchanged) <= 42 + last_lines
     assert len([url for url in unchanged if "/images/" in url]) == 1  # the base image
     assert count_lists(unchanged)["containers/json"] <= 5
-    assert len(removal) <= 55
+    assert len(removal) <= 55 + last_lines
     assert count_lists(removal)["containers/json"] <= 3
 
 

@@ -136,7 +136,8 @@ async def test_what_a_peer_said_cannot_be_replayed(authority):
             _, writer = await asyncio.open_connection(one.address.host, one.address.port)
             writer.write(bytes(record))
             await eventually(lambda number=number: len(one.refused) >= number)
-            assert "TLS failed" in one.refused[-1]
+            # A current OpenSSL gives a record that it cannot decrypt the same error as plain text.
+            assert one.refused[-1].startswith(("TLS failed", "does not speak TLS"))
             writer.close()
         assert len(recordings) >= 2
         assert len(one.messages) == heard
