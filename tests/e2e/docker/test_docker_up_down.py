@@ -133,9 +133,10 @@ def test_votesync_lists_and_removes_what_compose_started(make_cluster):
     rows = cluster.rows("ps")
     assert [row["service"] for row in rows] == [service.name for service in cluster.project.services]
     assert {row["health"] for row in rows if row["role"] == "node"} == {"healthy"}
-    assert "Everything is up to date." in cluster.cli("up", "--engine", "docker").stdout, (
-        "containers started by compose need no change"
-    )
+    reasons = re.findall(r"Recreating \S+: (.*)", cluster.cli("up", "--engine", "docker").stderr)
+    assert set(reasons) <= {"its image has changed"}, "Compose has built another image, but the settings are the same"
+    cluster.cli("wait", "--timeout", "60")
+    assert "Everything is up to date." in cluster.cli("up").stdout
     cluster.cli("down")
     assert_nothing_left(cluster)
 
