@@ -212,7 +212,7 @@ def _with_global_options(own: list[Any], ctx: Any) -> list[Any]:
 
 def _as_callback(function: CommandFunction) -> Callable[..., None]:
     """Wrap a command's function for Typer: its first parameter becomes a context, and each member of a group an option."""
-    _, *own = inspect.signature(function).parameters.values()
+    _, *own = inspect.signature(function, eval_str=True).parameters.values()
     groups = {each.name: list(each.annotation.parameters()) for each in own if hasattr(each.annotation, "parameters")}
 
     def call(ctx: typer.Context, **values: Any) -> None:

@@ -1,5 +1,7 @@
 """Prints the votes of a cluster or of a recorded run: it chooses the logs to read, and the layout."""
 
+from __future__ import annotations
+
 import contextlib
 import sys
 import time
