@@ -47,9 +47,12 @@ def _check_history(facts: RunFacts) -> Findings:
         yield from (finding for finding in test.findings if is_own or finding.answer in FAILURES)
         if test is not facts.chaos and test.ending == "stalled" and test.ends_within_round and not test.is_cut_short:
             yield test.blame(on_run(Code.HANG, f"the run hung earlier, within a round, after the last {test.noun} of chaos"))
+    numbers = [facts.expected_messages, *(state.expected for state in reversed(facts.file_states))]
+    expected = next(filter(None, numbers), 0)
     for state, following in pairwise(facts.file_states):
+        shortfall = state.shortfall if state.expected <= expected else ""  # the user may have corrected the number
         is_ended = state.starts != following.starts or (state.size and not following.size)
-        if state.has_stopped and is_ended and (proof := state.hang or state.shortfall):
+        if state.has_stopped and is_ended and (proof := state.hang or shortfall):
             yield on_run(Code.HANG, f"the run hung earlier: nothing was written for {state.quiet_seconds:,.0f}s, and {proof}")
 
 

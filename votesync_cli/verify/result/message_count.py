@@ -59,7 +59,8 @@ def check_count(facts: RunFacts, *, has_ended: bool) -> Findings:
         if not (facts.chaos and facts.chaos.controls_clients):  # which has started them again
             yield on_messages(Code.EXTRA_MESSAGES, text, needs_count=True)
     elif not count.is_exact:
-        yield on_messages(Code.NO_EVIDENCE, f"{text}, but they may have had more turns", advice=_COUNT_TURNS)
+        doubt = "they may have had more turns" if count.number < facts.expected_messages else "a turn may write several lines"
+        yield on_messages(Code.NO_EVIDENCE, f"{text}, but {doubt}", advice=_COUNT_TURNS)
     elif has_ended:
         yield facts.blame(on_messages(Code.MISSING_MESSAGES, text))
     else:

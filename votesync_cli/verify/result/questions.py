@@ -78,7 +78,10 @@ def _describe_idle_run(facts: RunFacts) -> Finding:
     """Return the finding for nodes that run and write nothing more, which is a hang if they are known to have more to write."""
     if facts.file.has_own_format and (shortfall := describe_shortfall(facts)):
         return facts.blame(on_run(Code.HANG, f"the run hangs: {shortfall}"))
-    return on_run(Code.DONE_OR_HANGS, f"the nodes wrote {count_added(facts).words}, and then stopped", needs_count=True)
+    text = f"the nodes wrote {count_added(facts).words}, and then stopped"
+    if facts.expected_messages > count_added(facts).number:
+        text += f", although {facts.expected_messages:,} were expected"
+    return on_run(Code.DONE_OR_HANGS, text, needs_count=True)
 
 
 def _check_tracebacks(facts: RunFacts) -> Findings:

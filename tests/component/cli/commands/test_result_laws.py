@@ -126,6 +126,16 @@ def play(steps, options):
         return listed, plain, lab.check(*options)
 
 
+@pytest.mark.parametrize(("number", "has_hung"), [("250", True), ("2", False)], ids=["the same number", "a corrected one"])
+def test_too_few_messages_prove_a_hang_only_while_the_user_expects_that_many(tmp_path, monkeypatch, number, has_hung):
+    lab = Lab(tmp_path, monkeypatch)
+    lab.rest()
+    assert lab.check("--messages", "250")["verdict"] == "FAIL"
+    lab.kill()
+    result = lab.check("--messages", number)
+    assert ("hang" in {finding["code"] for finding in result["findings"]}) is has_hung
+
+
 @settings(max_examples=40, deadline=None)
 @given(STEPS, ENDS, OPTIONS)
 @example(["crash", "start"], (), ())
