@@ -126,7 +126,7 @@ def test_a_text_clients_line_counts_for_no_session_even_after_two_restores(make_
 
 def test_in_the_originals_place_programs_go_on_and_a_revoked_key_stays_revoked(make_project, tmp_path):
     lab = make_project()
-    lab.cli(*START, "--nodes", "2", "--tls", "--publish", str(RESERVED[0]))
+    lab.cli(*UP, "--engine", "local", "--clients", "0", "--nodes", "2", "--publish", str(RESERVED[0]))
     lab.cli(*UP, "--nodes", "3")
     key = authority_of(lab.project).key_fingerprint(1)
     lab.cli("replace", "1", "--timeout", str(LIMIT))
