@@ -60,10 +60,11 @@ class _Finder:
         if name == _OTHER_NAME:
             from importlib.util import spec_from_file_location
 
-            return spec_from_file_location(name, _INIT_FILE, loader=_Loader(name, _INIT_FILE))
-        if not name.startswith(("votesync.", "votesync_cli.")) or not _is_hidden():
+            spec = spec_from_file_location(name, _INIT_FILE)
+        elif name.startswith(("votesync.", "votesync_cli.")) and _is_hidden():
+            spec = PathFinder.find_spec(name, path, target)
+        else:
             return None
-        spec = PathFinder.find_spec(name, path, target)
         if spec is not None and isinstance(spec.loader, SourceFileLoader):
             spec.loader = _Loader(name, spec.loader.path)
         return spec

@@ -23,7 +23,8 @@ NODES = 3
 
 def test_it_is_five_files_of_at_most_500_lines_and_an_empty_directory():
     listed = subprocess.run(["git", "ls-files"], cwd=FOLDER, capture_output=True, check=True, text=True).stdout.split()
-    assert listed == [".gitignore", "Dockerfile", "README.md", "client.py", "compose.yml", "node.py", "shared_data/.gitkeep"]
+    hidden = [".dockerignore", ".gitignore", "shared_data/.gitkeep"]
+    assert sorted(listed) == sorted(["Dockerfile", "README.md", "client.py", "compose.yml", "node.py", *hidden])
     assert sum((FOLDER / name).read_bytes().count(b"\n") for name in listed) <= 500
 
 

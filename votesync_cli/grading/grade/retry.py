@@ -1,19 +1,16 @@
 """Repeats a run that has failed for a reason other than the graded node, such as a port that was taken while it was down."""
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from votesync_cli.errors import CommandFailed, EnvironmentFault
 from votesync_cli.output.progress import print_progress
 
 ATTEMPTS = 3
 
-_Result = TypeVar("_Result")
-
 
 def retry_run[Result](
-    run: Callable[[], _Result], name: str, notes: list[str], is_unsettled: Callable[[_Result], bool] = lambda _: False
-) -> _Result:
+    run: Callable[[], Result], name: str, notes: list[str], is_unsettled: Callable[[Result], bool] = lambda _: False
+) -> Result:
     """Return the result of `run`, which starts a new cluster each time. Each repetition is announced, and added to `notes`.
 
     A result that `is_unsettled` counts only in the last attempt.

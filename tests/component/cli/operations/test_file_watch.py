@@ -11,6 +11,7 @@ import pytest
 
 from tests.support.sketches import DATA, FILE, change_service, client_state, list_files, make_files, node_state, sketch_project
 from votesync_cli.cluster.engines.base import ContainerFacts
+from votesync_cli.cluster.project.file_set import NoRoom
 from votesync_cli.cluster.project.node_kinds import EDITED
 from votesync_cli.cluster.project.services import BUILT_IN, Mount
 from votesync_cli.evidence.runs import recorder, store
@@ -212,13 +213,12 @@ def test_a_copy_that_fits_on_a_full_disk_stays_for_a_program_that_empties_the_fi
     assert project.paths.locate_spare_copy(project.name).read_bytes() == project.output.read_bytes()
 
 
-def test_on_a_full_disk_the_user_learns_that_no_copy_is_left(tmp_path, monkeypatch, progress):
-    """Of the 40 free bytes, a copy may take a quarter."""
+def test_no_further_node_starts_once_the_file_is_too_large_for_a_copy(tmp_path, monkeypatch):
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=100, free=40))
     project = sketch_project(tmp_path, 2, EDITED)
-    watch_starts(project, SetFile("a"), Start([NODE_0]), SetFile("a" * 99), Start([NODE_1]), SetFile(""))
-    assert "No copy of the old file could be kept" in progress[-1]
-    assert list_files(project.paths.kept) == set()
+    with pytest.raises(NoRoom, match="needs 99 free bytes"):
+        watch_starts(project, SetFile("a"), Start([NODE_0]), SetFile("a" * 99), Start([NODE_1]), SetFile(""))
+    assert project.output.read_text("utf-8") == "a" * 99
 
 
 def roll_back(directory, nodes, before, during, **options):

@@ -55,5 +55,5 @@ def test_a_command_with_several_steps_takes_all_of_them(tmp_path, closed_pipe):
 
 
 def test_a_broken_pipe_that_is_not_the_output_is_an_error(tmp_path):
-    done = python("-c", COMMAND.format(body="    raise BrokenPipeError(32, 'gone')"), env={"TMPDIR": str(tmp_path)}, code=1)
+    done = python("-c", COMMAND.format(body="    raise BrokenPipeError(32, 'gone')"), env={"TMPDIR": str(tmp_path)}, code=4)
     assert "BrokenPipeError" in done.stderr

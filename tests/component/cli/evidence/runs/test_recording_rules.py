@@ -459,7 +459,8 @@ def test_a_growing_file_is_measured_at_the_end_of_a_round(lab, tmp_path, monkeyp
     """
     rounds = (b"a\n" + SEPARATOR) * 3
     lab.output.write_bytes(rounds[:written])
-    monkeypatch.setattr(time, "sleep", lambda _: lab.output.write_bytes(rounds))
+    clock = SimpleNamespace(monotonic=time.monotonic, sleep=lambda _: lab.output.write_bytes(rounds))
+    monkeypatch.setattr(extent, "time", clock)  # a thread that an earlier test has left may sleep too
     assert extent.measure_extent(lab, None, tmp_path / "history", wait_seconds=wait).size == size
 
 
