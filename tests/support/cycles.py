@@ -92,7 +92,7 @@ def _is_suspended(item):
 def _find_buffers(item):
     """Yield the buffers of an object, also from tuples and dictionaries of plain values, which the collector does not list."""
     for part in gc.get_referents(item):
-        if type(part) in (bytes, bytearray, str) and sys.getsizeof(part) >= BUFFER_BYTES:
+        if (type(part) in (bytes, bytearray, str) and sys.getsizeof(part) >= BUFFER_BYTES) or type(part) is ssl.MemoryBIO:
             yield part
         elif type(part) in (tuple, dict) and not gc.is_tracked(part):
             yield from _find_buffers(part)
@@ -100,7 +100,7 @@ def _find_buffers(item):
 
 def _is_costly(item):
     kind = type(item)
-    return issubclass(kind, socket.socket | ssl.SSLObject | ssl.MemoryBIO | memoryview) or kind.__module__.startswith(_PACKAGES)
+    return issubclass(kind, socket.socket | ssl.SSLObject | memoryview) or kind.__module__.startswith(_PACKAGES)
 
 
 def _is_closed_transport(cycle):

@@ -6,7 +6,7 @@ import secrets
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from node_runtime.clock import steady_ticks
 from node_runtime.net.faults.store import FAULTS_FILE, load_faults, remove_faults, save_missed_heals
@@ -34,7 +34,6 @@ from votesync_cli.output.advice import ProjectFlags, format_command
 from votesync_cli.result import CommandResult, PagePart, Table
 from votesync_cli.support.majority import count_majority
 
-T = TypeVar("T")
 RuleTest = Callable[[FaultRule], bool]
 
 RESPONSE_TIMEOUT_S = 2.0  # seconds that a node may take to respond

@@ -7,13 +7,11 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import Literal, NamedTuple, TypeVar
+from typing import Literal, NamedTuple
 
 from votesync_cli.output.escapes import escape_codes
 from votesync_cli.output.wrapping import format_for_stderr
 from votesync_cli.support.debug_log import is_debugging, suppress_and_log
-
-T = TypeVar("T")
 
 TERMINAL_INTERVAL = 0.5  # seconds between two reports of `track_progress`
 LOG_INTERVAL = 3.0

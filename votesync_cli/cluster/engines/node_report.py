@@ -6,13 +6,11 @@ A node of the user's may answer with any JSON object, so a field of another type
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple, TypeVar, get_args
+from typing import Any, NamedTuple, get_args
 
 from node_runtime.protocol.faults import FaultRule
 from node_runtime.protocol.status import RaftRole
 from votesync_cli.support.debug_log import log_suppressed_error
-
-T = TypeVar("T")
 
 _MAX_AMOUNT = 1e300  # a larger integer may not fit into a float
 

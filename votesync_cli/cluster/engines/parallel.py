@@ -4,12 +4,9 @@ import threading
 from collections.abc import Callable, Iterable
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextvars import copy_context
-from typing import TypeVar
 
 from votesync_cli.errors import Interrupted
 from votesync_cli.output.advice import format_command
-
-T = TypeVar("T")
 
 
 def change_in_parallel[T](
@@ -74,7 +71,7 @@ class _RunningChanges:
         self._count = 0
         self._is_closed = False
 
-    def run(self, change: Callable[[T], object], item: T) -> None:
+    def run[T](self, change: Callable[[T], object], item: T) -> None:
         """Make a change, unless `close` was called."""
         with self._condition:
             if self._is_closed:

@@ -2,12 +2,8 @@
 
 import time
 from collections.abc import Callable, Iterable, Iterator
-from typing import TypeVar
 
 from votesync_cli.errors import VotesyncError
-
-K = TypeVar("K")
-T = TypeVar("T")
 
 POLL_INTERVAL = 0.2  # seconds between two checks of a condition that is waited for
 

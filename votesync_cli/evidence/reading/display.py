@@ -8,7 +8,7 @@ from functools import cached_property
 from io import BytesIO
 from itertools import chain, islice, takewhile
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.cluster.engines.base import Engine, LogLine
@@ -38,7 +38,6 @@ from votesync_cli.output.progress import print_progress
 from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.support.jsonlines import pick_attributes
 
-T = TypeVar("T")
 _MAX_PART_LINES = 100_000  # all lines of a part are decoded, so the index of the whole logs is faster than a longer one
 _MARGIN_BYTES = 4 << 20  # of the file, in which the rounds before a part are looked for
 
@@ -173,7 +172,9 @@ class RunReader:
             since = next((float(block.time) / 1e6 for block in blocks if block.time), math.inf)
         return self._read_part(since, None if to_end else 2 * MARGIN_ROUNDS) if since < time.time() else None
 
-    def build_near(self, offset: int | None, build: Callable[[VoteLogIndex], T], is_covered: Callable[[T, LogPart], bool]) -> T:
+    def build_near[T](
+        self, offset: int | None, build: Callable[[VoteLogIndex], T], is_covered: Callable[[T, LogPart], bool]
+    ) -> T:
         """Build something from the vote logs near an offset of the file, or from all if those do not cover it."""
         if offset is not None and (part := self.read_part_at(offset)):
             with suppress_and_log(Inconclusive):

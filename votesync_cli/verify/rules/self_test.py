@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import copy as shallow_copy
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from node_runtime.protocol.blocks import SEPARATOR
 from votesync_cli.result import CommandResult, Table
@@ -23,8 +23,6 @@ from votesync_cli.verify.rules.check import Evidence, check
 from votesync_cli.verify.verdict import CheckedFile, Status
 
 MAX_COPY_BYTES = 32 * 1024 * 1024  # only this many bytes of a file are copied and damaged
-Data = TypeVar("Data")
-Location = TypeVar("Location")
 Check = Callable[..., CheckedFile]
 
 _BLOCK = rb"(Container (\d+) \nMensagem: client (\S+) time: (\d+) - message: .*\n)"

@@ -12,7 +12,7 @@ import shlex
 from collections.abc import Callable, Iterator, Mapping
 from functools import partial
 from pathlib import Path
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from votesync_cli.cluster.project.compose import merging
 from votesync_cli.cluster.project.compose.document import ComposeDocument, advise_to_flatten
@@ -38,8 +38,6 @@ _NO_IMAGE = "has no `image` and no `build`"
 _DECLARED_ROLES = "node", "client", "other"
 _UNLIMITED = -1
 _LONGEST_DURATION = 2**63 / 1e9  # seconds; the Docker Engine counts nanoseconds in 64 bits
-
-T = TypeVar("T")
 
 
 # --- values: each function converts a YAML value, or raises a ValueError that says what was expected ---
@@ -202,14 +200,14 @@ class _Fields:
         """Report an error at `path` in this mapping."""
         self.source.fail((*self.path, *path), f"{self.service}: {problem}.", hint)
 
-    def get(self, key: str, convert: Callable[[Any], T]) -> T | None:
+    def get[T](self, key: str, convert: Callable[[Any], T]) -> T | None:
         """Return the converted value of a key, or None if it is absent or null."""
         value = self.raw.get(key)
         if value is None:
             return None
         return self.convert(convert, value, key)
 
-    def items(self, key: str, convert: Callable[[Any], T]) -> tuple[T, ...]:
+    def items[T](self, key: str, convert: Callable[[Any], T]) -> tuple[T, ...]:
         """Return the items of a list, each converted separately."""
         value = self.raw.get(key)
         if value is not None and not isinstance(value, list):
@@ -228,7 +226,7 @@ class _Fields:
         """Return the nested mapping under `key`, or an empty one."""
         return _Fields(self.source, self.service, (*self.path, key), self.get(key, _parse_mapping) or {})
 
-    def convert(self, convert: Callable[[Any], T], value: Any, *path: str | int) -> T:
+    def convert[T](self, convert: Callable[[Any], T], value: Any, *path: str | int) -> T:
         """Return the converted value, which is at `path` in this mapping."""
         try:
             return convert(value)

@@ -5,7 +5,7 @@ Settings are checked with the node's own parser (`NodeConfig.from_env`), so the 
 
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from typing import NamedTuple, NoReturn, TypeVar
+from typing import NamedTuple, NoReturn
 
 from node_runtime.errors import ConfigError
 from node_runtime.file_system import identify_path
@@ -37,7 +37,6 @@ VARIABLES = {
 }
 
 LinkAddresses = Mapping[tuple[int, int], Address]  # (from, to) -> the address that the link listens on
-T = TypeVar("T", NodeConfig, LoadConfig, LinksConfig)
 
 
 def check_nodes(source: ComposeDocument, services: Sequence[Service]) -> None:

@@ -254,7 +254,7 @@ async def test_host_names_are_resolved_and_an_unknown_one_does_no_harm():
     async with one, two:
         await eventually(lambda: one.linked(1))
         await eventually(lambda: one.transport.links()[2].dials > 2)
-        assert "UnicodeError" in one.transport.links()[2].error
+        assert "label empty" in one.transport.links()[2].error
 
 
 @each_loop
