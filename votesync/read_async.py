@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import socket
+import ssl
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import closing, suppress
 from typing import Any
@@ -12,6 +14,7 @@ from node_runtime.client.async_driver import sleep, time_limit, wait_until_done
 from node_runtime.client.places import Locator
 from node_runtime.client.sockets import FAILURES
 from node_runtime.client.stored_errors import copy_error, drop_frames
+from node_runtime.protocol.config import Address
 from votesync import read_machine as machine
 from votesync.entries import Entry, EntryParser
 from votesync.read_blocking import RECEIVE_SIZE, execute_locally, start_read
@@ -99,6 +102,21 @@ async def _read_chunks(locator: Locator, cursor: Cursor, *, follow: bool, timeou
                 result = await driver.execute(action)
 
 
+async def _open_streams(address: Address, tls: ssl.SSLContext | None) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """Connect to the first address of a host that answers. A cancelled lookup in uvloop's own connect would leave a cycle."""
+    found = await asyncio.get_running_loop().getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM)
+    *others, last = (str(each[4][0]) for each in found)
+    name = address.host if tls else None
+    for host in others:
+        try:
+            return await asyncio.open_connection(host, address.port, ssl=tls, server_hostname=name)
+        except ssl.SSLError:  # a node has answered
+            raise
+        except OSError as error:
+            drop_frames(error)
+    return await asyncio.open_connection(last, address.port, ssl=tls, server_hostname=name)
+
+
 class _Driver:
     """Executes the actions of one read."""
 
@@ -136,7 +154,6 @@ class _Driver:
             self._writer = None
 
     async def _connect(self, action: machine.Connect) -> None:
-        address = action.address
-        self._reader, self._writer = await asyncio.open_connection(address.host, address.port, ssl=action.credentials.tls)
+        self._reader, self._writer = await _open_streams(action.address, action.credentials.tls)
         action.credentials.check(self._writer)
         self._writer.write(action.request)
