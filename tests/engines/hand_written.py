@@ -500,7 +500,7 @@ def test_what_compose_cannot_apply_leaves_the_nodes_running(project):
     write_override(project, store, networks={"default": {"name": "nonesuch", "external": True}})
     assert "nonesuch declared as external" in project.cli(*UP, code=EnvironmentFault.exit_code).stderr
     base = f"{os.environ['MACHINE_REGISTRY']}/missing"  # a base is pulled first, so that later builds need no network
-    write_override(project, {**store, "a": {"build": {"args": {"BASE_IMAGE": base}}}})
+    write_override(project, {**store, "a": {"image": "lab-never-built", "build": {"args": {"BASE_IMAGE": base}}}})
     image = project.variables["VOTESYNC_BASE_IMAGE"]
     project.edit("Dockerfile", f"FROM {image}", f"ARG BASE_IMAGE={image}\nFROM $BASE_IMAGE")
     assert f"Pulling the image {base}" in project.cli(*UP, code=EnvironmentFault.exit_code).stderr
