@@ -492,6 +492,7 @@ def test_what_compose_cannot_apply_leaves_the_nodes_running(project):
     store = {"store": declare_service(project, "sleep 600")}
     write_listeners(project, **store)
     project.compose("up", "--build", "--detach")
+    project.cli(*UP)  # after a build by hand, this may recreate the nodes once
     started = [project.inspect(name)["State"] for name in "ab"]
     write_override(project, {**store, "a": {"restat": "always"}})
     assert "restat" in project.cli(*UP, code=2).stderr
