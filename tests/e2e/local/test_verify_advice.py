@@ -33,7 +33,7 @@ def follow_advice(cluster, diagnosis):
 
 def await_repair(cluster, file, good):
     until(lambda: file.exists() and file.read_bytes() == good, "the file is restored")
-    until(lambda: "and repaired bytes" in cluster.cli("verify").stdout, "verify reports the repair")
+    until(lambda: ", and repaired " in cluster.cli("verify").stdout, "verify reports the repair")
 
 
 @pytest.mark.long

@@ -171,10 +171,11 @@ def _judge_coverage(coverage: Coverage, gaps: Sequence[Gap]) -> Finding:
 def excuse_crashes(coverage: Coverage, crashed: Collection[str]) -> str:
     """Return a clause on how the test itself may have ended these services, or "".
 
-    The first such crash ends the test, so the tracer may no longer see that another service uses ptrace too.
+    The first such crash ends the test, so the tracer may no longer see that another service uses ptrace too. If none has
+    `crashed` yet, one may be about to.
     """
     tracing = coverage.tracer.tracing_services if coverage.tracer else set()
-    if not tracing.isdisjoint(crashed):
+    if tracing.intersection(crashed or tracing):
         return f"{join_names(sorted(tracing))} tried to use ptrace. {_PTRACE_REMEDY}"
     return _SQLITE_TIMEOUT if coverage.is_database and coverage.test.turns else ""
 

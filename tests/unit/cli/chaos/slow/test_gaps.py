@@ -146,6 +146,11 @@ def test_crashes_are_excused_only_if_the_test_may_have_caused_them(tracing, is_d
     assert excuse_crashes(coverage, ["a", "b"]).split(". ")[0].split(", for")[0] == words
 
 
+def test_a_crash_that_only_the_check_sees_is_excused_too():
+    coverage = describe("ab")[0]._replace(tracer=SimpleNamespace(tracing_services={"a"}))
+    assert excuse_crashes(coverage, []).startswith("a tried to use ptrace")
+
+
 def test_an_overwrite_of_an_unread_write_is_a_doubt_with_its_last_steps():
     coverage, _ = describe("ab")
     unread, write = (Done(1, node, "replace", 1.0, file_size=1, file_text=b"5") for node in "ba")
