@@ -100,8 +100,7 @@ class _Connection(asyncio.Protocol):
         except (asyncio.CancelledError, GeneratorExit):
             # uvloop closes the descriptor itself. Up to 0.22.1, it does not tell the socket after a cancellation, so the socket
             # would later close another file that has got the same number.
-            uvloop = sys.modules.get("uvloop")
-            if uvloop is not None and isinstance(self._loop, uvloop.Loop):
+            if isinstance(self._loop, getattr(sys.modules.get("uvloop"), "Loop", ())):
                 sock.detach()
             raise
         return transport

@@ -61,8 +61,8 @@ def wait(readers: Sequence[int], writers: Sequence[int], seconds: float) -> bool
 
 def ignore_hub_refusal() -> contextlib.AbstractContextManager[None]:
     """Return a context that ends at the first wait if this is gevent's hub. Signal handlers run there, and must not wait."""
-    errors = sys.modules.get("gevent.exceptions")
-    return contextlib.nullcontext() if errors is None else contextlib.suppress(errors.BlockingSwitchOutError)
+    error = getattr(sys.modules.get("gevent.exceptions"), "BlockingSwitchOutError", None)
+    return contextlib.nullcontext() if error is None else contextlib.suppress(error)
 
 
 class _Tls:

@@ -212,6 +212,18 @@ print(*{*sys.modules} - before)
     assert run(program, cluster.directory).split() == []
 
 
+def test_a_module_that_another_thread_is_importing_does_no_harm(cluster):
+    program = """
+import sys, types, votesync
+with votesync.open() as log:
+    log.append("first")
+    for name in "multiprocessing", "gevent.exceptions":
+        sys.modules[name] = types.ModuleType(name)
+    print(log.post("posted").result().text)
+"""
+    assert run(program, cluster.directory).split() == ["posted"]
+
+
 def test_the_workers_of_the_example_lose_nothing(cluster):
     run((ROOT / "examples" / "workers.py").read_text("utf-8"), cluster.directory)
     with votesync.open(cluster.directory) as log:
