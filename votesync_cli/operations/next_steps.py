@@ -8,8 +8,10 @@ from votesync_cli.evidence.reading.evidence import RunEvidence
 from votesync_cli.evidence.reading.missing_file import advise_on_missing_output, has_no_messages
 from votesync_cli.evidence.reading.stall import is_running_client
 from votesync_cli.output.advice import advise_fresh_start, format_command, format_command_line, quote_word
+from votesync_cli.verify.decision import Result
 from votesync_cli.verify.finding import Step
 from votesync_cli.verify.next_step import format_next_step
+from votesync_cli.verify.result.judge import judge_run
 from votesync_cli.verify.result.message_count import count_added
 from votesync_cli.verify.result.questions import has_run_ended
 from votesync_cli.verify.result.run_facts import RunFacts
@@ -71,6 +73,8 @@ def advise_on_count(facts: RunFacts, run: str = "") -> str:
     )
     has_stopped = state.idle_nodes or state.stalled_seconds or state.is_past or not goes_on
     if count.number <= facts.expected_messages or not (has_stopped and count.has_known_unit):
+        return ""
+    if judge_run(facts._replace(expected_messages=count.number)).result is not Result.PASS:  # something else is missing too
         return ""
     condition = "If that is all"
     if facts.expected_messages:

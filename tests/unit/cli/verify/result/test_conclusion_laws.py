@@ -1,6 +1,7 @@
 """For any facts about a run, exit code 0 stands beside no crash, hang, doubt or "no", and all displays give the same result."""
 
 import json
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
@@ -28,6 +29,7 @@ NOON = datetime(2027, 1, 4, 12, tzinfo=UTC)
 RUN = Run(Path("run"), "lab", "docker", 2, 2, NOON, NOON, NOON, False, 4, 2)
 CORRECT = summarize_file(make_report(PASSED, NO_LOSS))
 SLOW = ChaosFacts("finished", "delay", 3, findings=(on_writers(Code.PASSED, "no second node came"),), delays_writes=True)
+LAGGING = replace(SLOW, lagging_clients=("a",))
 CRASH = on_run(Code.CRASH, "a crashed")
 RECORDED = RunEvidence("run", Path("file"), 0, Path("history"), None, NO_OVERRIDES)
 DEAD = IdleNode("a", "KeyError: 1", ["Traceback", "KeyError: 1"], error_at=2.0)
@@ -159,6 +161,7 @@ def test_fewer_than_the_expected_messages_never_pass(facts):
 
 @settings(max_examples=1000)
 @given(FACTS)
+@example(RunFacts(CORRECT._replace(unread_lines=1), FINISHED, tests=[LAGGING], last_test=LAGGING, chaos=LAGGING, is_test=True))
 def test_a_suggested_number_of_messages_gives_a_pass(facts):
     step = find_step(facts)
     if step.startswith("If ") and ", run:" in step:
