@@ -285,9 +285,9 @@ class AsyncDriver:
 
 async def _connect_socket(found: Any) -> socket.socket:
     """Return a socket that is connected to one result of `socket.getaddrinfo`. Raises: OSError."""
-    family, kind, protocol, _, address = found
+    family, kind, *_, address = found
     with contextlib.ExitStack() as cleanup:
-        sock = cleanup.enter_context(socket.socket(family, kind, protocol))
+        sock = cleanup.enter_context(socket.socket(family, kind))  # `Listener.bind` says why the protocol is not named
         sock.setblocking(False)
         sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         await asyncio.get_running_loop().sock_connect(sock, address)

@@ -67,7 +67,9 @@ class Listener:
         socket.socket().close()  # raises if no socket can be created, which `create_server` would ignore
         server = await asyncio.get_running_loop().create_server(factory, host, port, start_serving=False)
         try:
-            sockets = [socket.socket(fileno=os.dup(sock.fileno())) for sock in server.sockets]
+            # If a socket names its protocol, asyncio sets TCP_NODELAY on each connection. macOS refuses that after a reset,
+            # and the unfinished transport then blocks the next connection that gets the same descriptor.
+            sockets = [socket.socket(sock.family, sock.type, 0, os.dup(sock.fileno())) for sock in server.sockets]
             listener = cls(factory, sockets, pacing)
         except BaseException:
             server.close()

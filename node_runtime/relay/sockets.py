@@ -35,8 +35,9 @@ _STATE_LISTEN = 1 << 10
 
 
 def create_tcp_socket() -> socket.socket:
-    """Return a non-blocking socket. asyncio turns off Nagle's algorithm only if the protocol is named. Raises: OSError."""
-    sock = socket.socket(socket.AF_INET, socket.SOCK_STREAM, socket.IPPROTO_TCP)
+    """Return a non-blocking socket without Nagle's algorithm, which accepted sockets inherit. Raises: OSError."""
+    sock = socket.socket()  # `Listener.bind` says why the protocol is not named
+    sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     sock.setblocking(False)
     return sock
 

@@ -3,6 +3,7 @@
 import json
 import os
 import resource
+import signal
 import socket
 import struct
 import sys
@@ -74,10 +75,12 @@ def hang_up(port: int) -> None:
 def test_a_node_works_on_another_kernel(name, tmp_path):
     with Nodes(tmp_path, 1, kernel(name, MOUNT=tmp_path) | SMALL) as nodes:
         for run in range(2):
-            nodes.start(0)
+            process = nodes.start(0)
             nodes.leader()
+            process.send_signal(signal.SIGSTOP)  # so that each connection is reset before the node accepts it
             for port in [nodes.client_ports[0], nodes.peer_ports[0]] * 10:
                 hang_up(port)
+            process.send_signal(signal.SIGCONT)
             with nodes.dial(0) as link:
                 assert all(append(link, 10 * run + seq)["ok"] for seq in range(1, 11))
             assert nodes.end(0) == 0, nodes.errors(0).read_text()
