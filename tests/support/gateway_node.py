@@ -13,6 +13,7 @@ from node_runtime.protocol.blocks import is_same_message, native_block
 from node_runtime.protocol.client_lines import ok_line
 from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.protocol.messages import RoundMessage
+from tests.support.stream_server import serve_streams
 from tests.support.waiting import LIMIT
 
 
@@ -157,13 +158,13 @@ class Relay:
         self._writers: list[asyncio.StreamWriter] = []
 
     async def __aenter__(self) -> Relay:
-        self._server = await asyncio.start_server(self._serve, "127.0.0.1", 0)
-        self.address = Address("127.0.0.1", self._server.sockets[0].getsockname()[1])
+        self._server = serve_streams(self._serve)
+        self.address = await self._server.__aenter__()
         return self
 
     async def __aexit__(self, *_: object) -> None:
         self.cut()
-        self._server.close()
+        await self._server.__aexit__(None, None, None)
 
     def cut(self) -> None:
         for writer in self._writers:

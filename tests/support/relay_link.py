@@ -2,13 +2,13 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator
 from typing import Any
 
 from node_runtime.clock import steady_ticks
 from node_runtime.net.faults.rules import FaultRequest
 from node_runtime.relay.proxy import Relay
 from tests.support.peers import free_addresses
+from tests.support.stream_server import serve_streams
 
 Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
@@ -31,12 +31,9 @@ class Link:
     async def __aexit__(self, *_):
         await self.relay.close()
 
-    @contextlib.asynccontextmanager
-    async def node(self) -> AsyncIterator[None]:
+    def node(self):
         """Node 1 is up."""
-        server = await asyncio.start_server(self._serve, "127.0.0.1", self.peers[1].port)
-        yield
-        server.close()
+        return serve_streams(self._serve, port=self.peers[1].port)
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.writers.append(writer)

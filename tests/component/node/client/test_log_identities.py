@@ -19,6 +19,7 @@ from tests.support.cli import ROOT
 from tests.support.cli import votesync as votesync_in
 from tests.support.gateway_node import FakeNode
 from tests.support.ports import free_port
+from tests.support.stream_server import serve_streams
 from tests.support.waiting import LIMIT, eventually, until
 from votesync_cli import Cluster
 
@@ -120,7 +121,7 @@ async def test_a_new_log_neither_writes_nor_reads_at_a_node_that_does_not_tell_t
         own.stop("all")
         requests = []
         async with (
-            await asyncio.start_server(partial(answer_as_a_users_node, requests), "127.0.0.1", port),
+            serve_streams(partial(answer_as_a_users_node, requests), port=port),
             votesync.open_async(own.directory / place, timeout=LIMIT) as log,
         ):
             append = asyncio.create_task(log.append("not there"))

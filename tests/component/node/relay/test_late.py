@@ -10,6 +10,7 @@ from node_runtime.protocol.config import LinksConfig
 from node_runtime.relay.proxy import Relay
 from node_runtime.relay.service import AdminHandler
 from tests.support.peers import free_addresses
+from tests.support.stream_server import serve_streams
 from tests.support.waiting import eventually
 
 
@@ -33,7 +34,7 @@ async def start_links(directory):
     config = LinksConfig(nodes, nodes, {}, str(directory), faults_allowed=True)
     handler = AdminHandler(config, Relay(nodes, {(0, 1): link}), lambda _: None)
     receiver, _ = await asyncio.get_running_loop().create_datagram_endpoint(Datagrams, address)
-    async with await asyncio.start_server(hear, *address):
+    async with serve_streams(hear, *address):
         handler.start()
         try:
             await handler.answer({"op": "open"})

@@ -9,6 +9,7 @@ from node_runtime.protocol.config import LinksConfig
 from node_runtime.relay.proxy import Relay
 from node_runtime.relay.service import AdminHandler
 from tests.support.peers import free_addresses
+from tests.support.stream_server import serve_streams
 
 
 async def test_nodes_that_answer_hello_with_retry_are_healthy_once_there_is_one_to_go_to(tmp_path):
@@ -23,9 +24,7 @@ async def test_nodes_that_answer_hello_with_retry_are_healthy_once_there_is_one_
     handler = AdminHandler(LinksConfig(nodes, nodes, {}, str(tmp_path)), Relay(nodes, {}), lambda _: None)
     async with contextlib.AsyncExitStack() as stack:
         for node, address in nodes.items():
-            await stack.enter_async_context(
-                await asyncio.start_server(functools.partial(answer, node), address.host, address.port)
-            )
+            await stack.enter_async_context(serve_streams(functools.partial(answer, node), port=address.port))
         assert not (await handler.answer({"op": "health"}))["healthy"]
         leaders.add(1)
         async with asyncio.timeout(30):

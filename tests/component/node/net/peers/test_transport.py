@@ -20,6 +20,7 @@ from node_runtime.protocol.codec import (
 from node_runtime.protocol.config import Address
 from node_runtime.protocol.messages import Forward, PeerMessage, RoundMessage
 from tests.support.peers import FaultyPeer, Peer, RawConnection, each_loop, free_addresses, peers_of, vote
+from tests.support.stream_server import serve_streams
 from tests.support.waiting import LIMIT, eventually
 
 
@@ -437,11 +438,9 @@ async def test_invariant_85_a_link_whose_second_connection_has_ended_is_not_up()
             await ended.wait()
             writer.write(welcome)  # whoever dials again gets no answer
 
-    server = await asyncio.start_server(serve, addresses[1].host, addresses[1].port)
-    async with one:
+    async with serve_streams(serve, port=addresses[1].port), one:
         await eventually(lambda: one.links or one.transport.links()[1].dials > 1)
         assert one.links == []
-    server.close()
     for writer in wires:
         writer.close()
 

@@ -15,6 +15,7 @@ from node_runtime.protocol.config import Address, TlsFiles
 from node_runtime.protocol.messages import Forward, PeerMessage, RoundMessage
 from node_runtime.tls import client_context, peer_identity
 from tests.support.peers import ANSWER, CLUSTER, Peer, each_loop, free_addresses, vote
+from tests.support.stream_server import serve_streams
 from tests.support.waiting import eventually
 from votesync_cli.cluster.project.certificates import CertificateAuthority, open_authority
 
@@ -118,8 +119,8 @@ async def recorded(target: Address, recordings: list[bytearray]) -> AsyncIterato
         back, forth = await asyncio.open_connection(target.host, target.port)
         await asyncio.gather(pass_on(reader, forth, recordings[-1]), pass_on(back, writer, None), return_exceptions=True)
 
-    async with await asyncio.start_server(carry, "127.0.0.1") as server:
-        yield Address(*server.sockets[0].getsockname())
+    async with serve_streams(carry) as address:
+        yield address
 
 
 async def test_what_a_peer_said_cannot_be_replayed(authority):
