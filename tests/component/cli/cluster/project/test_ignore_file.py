@@ -48,8 +48,7 @@ def test_a_context_without_the_data_gets_no_file(tmp_path, app):
     assert list(tmp_path.rglob("*ignore")) == [tmp_path / ".votesync/.gitignore"]
 
 
-def test_a_dockerfile_that_no_service_names_does_not_get_the_keys(tmp_path):
-    (tmp_path / "Dockerfile").write_text("FROM scratch\nCOPY . /app\n", "utf-8")
+def test_a_dockerfile_that_is_written_later_does_not_get_the_keys(tmp_path):
     votesync(tmp_path, "generate", "--nodes", "1", "--clients", "0")
     assert read_lines(tmp_path / ".dockerignore") == DATA
 
