@@ -477,7 +477,7 @@ def main() -> int:
         help="end a run that writes nothing for so long (%(default)s); a hang is recognized only from 15 on",
     )
     parser.add_argument(
-        "--pauses", type=int, default=45, metavar="SECONDS", help="limit of the test with slow nodes, or 0 (%(default)s)"
+        "--pauses", type=int, default=45, metavar="SECONDS", help="how long nodes are slowed down, or 0 (%(default)s)"
     )
     options = parser.parse_args()
     for name, minimum in {"seconds": 1, "messages": 1, "idle": 1, "pauses": 0}.items():
