@@ -66,7 +66,7 @@ def summarize_start(started: StartResult) -> Said:
     keeps_programs = _keeps_programs(started)
     if not started.changes:
         has_edits = started.outdated_jobs or started.outdated_services or started.edit_note
-        may_be_outdated = has_edits or (keeps_programs and started.engine == "local")
+        may_be_outdated = has_edits or started.has_old_images or (keeps_programs and started.engine == "local")
         headline += " Nothing was restarted." if may_be_outdated else " Everything is up to date."
     advise = _advise_on_built_in_cluster if project.node_kind.is_built_in else _advise_on_own_nodes
     lines = [headline, *map(describe_outdated_service, started.outdated_services), *advise(started)]

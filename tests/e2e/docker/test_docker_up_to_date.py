@@ -118,7 +118,9 @@ def test_a_project_whose_dockerfile_was_built_starts_without_the_base_image(make
         cluster.cli("up", "--engine", "docker", "--no-wait")
     finally:
         docker("rmi", base)
-    assert "will be used without any edit since the last build" in cluster.cli("up", "--no-wait").stderr
+    done = cluster.cli("up", "--no-wait")
+    assert "will be used without any edit since the last build" in done.stderr
+    assert "Nothing was restarted." in done.stdout
 
 
 def test_an_image_from_a_build_of_the_user_stays_when_that_build_is_taken_out(make_image, make_cluster, tmp_path):
