@@ -1,16 +1,19 @@
-"""The faults that are active in a cluster at one moment, computed from the events of its vote logs. Does no I/O.
+"""The one pass over the vote logs that tells which node has which fault. Does no I/O.
+
+The state of a cluster asks it for the present moment, and `fault_history` for what each node has had.
 
 The nodes log a command one after the other, but it counts for all of them from the first report on. So the state never shows
 half of a fault. Only a node that turns out to have missed the command is corrected later.
 """
 
 from collections import defaultdict
-from collections.abc import Container
+from collections.abc import Container, Iterator
 from dataclasses import dataclass, replace
+from operator import attrgetter
 
 from node_runtime.protocol.fault_tracker import COMMAND_TIMEOUT_SECONDS
 from node_runtime.protocol.faults import FaultRule, Injection
-from votesync_cli.evidence.votelog.events import Event, Fault, Heal, PeerDown, PeerUp, Start
+from votesync_cli.evidence.votelog.events import Event, Fault, Heal, PeerDown, PeerUp, Start, Stop
 
 Link = tuple[int, int]  # from, to
 
@@ -50,97 +53,111 @@ class FaultChanges:
     expired: tuple[Injection | None, ...] = ()
 
 
-class ActiveFaults:
-    """Applies events in the order of time."""
+@dataclass(slots=True)
+class NodeFault:
+    """A fault at one process of a node. `report` is its own first one if it `is_logged`, and until then that of another node.
 
-    def __init__(self) -> None:
+    `ended_by` is the first report of any node that the fault is over. It is withdrawn if this node turns out to have missed
+    that command. `closed_by` is the node's own `heal` of the last rule, or else its next start.
+    """
+
+    fault: ActiveFault
+    report: Fault
+    is_logged: bool = False
+    ended_by: Fault | Heal | None = None
+    closed_by: Heal | Start | None = None
+
+
+class ActiveFaults:
+    """Applies events in the order of time. Each fault that a node reports is added to `record`, and kept up to date there."""
+
+    def __init__(self, record: list[NodeFault] | None = None) -> None:
         self.changes = FaultChanges()
-        self._faults: dict[Injection | None, ActiveFault] = {}
-        self._reported: dict[int, dict[Injection | None, ActiveFault]] = defaultdict(dict)  # what each node has logged
-        self._awaited: dict[int, dict[Injection | None, int]] = defaultdict(dict)  # since when a node owes a report
+        self._record = record
+        self._open: dict[int, dict[Injection | None, NodeFault]] = defaultdict(dict)  # by node
 
     def apply(self, event: Event, absent: Container[int] = ()) -> bool:
         """Apply any event, and return whether the faults may have changed. `absent` nodes get no commands."""
         if isinstance(event, Start):  # the node logs the faults that survive a restart again
-            self._reported.pop(event.node, None)
-            self._awaited.pop(event.node, None)
-            for injection in list(self._faults):
-                self._follow_report(event.node, injection)
+            for own in self._open.pop(event.node, {}).values():
+                own.closed_by = event
         elif isinstance(event, Fault):
             self._apply_fault(event, absent)
         elif isinstance(event, Heal):
             self._apply_heal(event)
-        elif isinstance(event, PeerDown | PeerUp):  # a node that was frozen may log these before it catches up on commands
-            return False
         else:
-            return bool(self._awaited.get(event.node)) and self._correct_missed_commands(event)
+            return bool(self._open.get(event.node)) and self._correct_missed_commands(event)
         return True
 
     def list_faults(self, down: Container[int] = ()) -> tuple[ActiveFault, ...]:
-        """Return the faults in the order in which they began, without the nodes that are down."""
-        faults = [
-            replace(fault, nodes=frozenset(node for node in fault.nodes if node not in down)) for fault in self._faults.values()
-        ]
-        return tuple(fault for fault in faults if fault.nodes)
+        """Return the faults in the order of their numbers, without the nodes that are down."""
+        faults: dict[Injection | None, ActiveFault] = {}
+        for node, own_faults in self._open.items():
+            for injection, own in own_faults.items():
+                if not own.ended_by and node not in down:
+                    fault = faults.get(injection, own.fault)
+                    faults[injection] = replace(fault, nodes=fault.nodes | {node})
+        return tuple(sorted(faults.values(), key=attrgetter("number", "rule.title")))
+
+    def _find_active(self, injection: Injection | None) -> Iterator[NodeFault]:
+        return (own for own_faults in self._open.values() if (own := own_faults.get(injection)) and not own.ended_by)
+
+    def _find_fault(self, report: Fault) -> ActiveFault:
+        """Return the active fault that a report is about, or else a new one without a number."""
+        rule = report.detail
+        expires = None if rule.left_ms is None else report.t + round(1000 * rule.left_ms)
+        return next((own.fault for own in self._find_active(rule.injection)), ActiveFault(rule, frozenset(), expires))
 
     def _apply_fault(self, event: Fault, absent: Container[int]) -> None:
-        rule = event.detail
-        expires = None if rule.left_ms is None else event.t + round(1000 * rule.left_ms)
-        reported = ActiveFault(rule, frozenset([event.node]), expires, event.replaces)
-        self._reported[event.node][rule.injection] = reported
-        self._awaited[event.node].pop(rule.injection, None)
+        injection = event.detail.injection
+        if (known := self._open[event.node].get(injection)) and known.is_logged:
+            return  # a further rule
         for old in event.replaces:
-            self._end(old.injection, event.t)
-        if rule.injection in self._faults or event.resumed:
-            self._follow_report(event.node, rule.injection)
-            return
-        self.changes = replace(self.changes, begun_count=self.changes.begun_count + 1)
-        others = {node for node in rule.nodes if node not in absent} - {event.node}
-        self._faults[rule.injection] = replace(reported, nodes=reported.nodes | others, number=self.changes.begun_count)
-        for node in others:
-            self._awaited[node][rule.injection] = event.t
+            self._end(old.injection, event)
+        fault = self._find_fault(event)
+        if not event.resumed and not any(self._find_active(injection)):
+            self.changes = replace(self.changes, begun_count=self.changes.begun_count + 1)
+            fault = replace(fault, replaces=event.replaces, number=self.changes.begun_count)
+            for node in event.detail.nodes:
+                if node not in absent:
+                    self._open[node].setdefault(injection, NodeFault(fault, event))
+        own = self._open[event.node][injection] = NodeFault(fault, event, is_logged=True)
+        if self._record is not None:
+            self._record.append(own)
 
     def _apply_heal(self, event: Heal) -> None:
         if event.detail is None:
             return
         injection = event.detail.injection
-        if event.ending == "expired" and injection in self._faults:
+        if self._end(injection, event) and event.ending == "expired":
             self.changes = replace(self.changes, expired=(*self.changes.expired[-_REMEMBERED:], injection))
-        self._end(injection, event.t)
-        if all(rule.injection != injection for rule in event.active_rules):
-            self._reported[event.node].pop(injection, None)
-            self._awaited[event.node].pop(injection, None)
+        is_last_rule = all(rule.injection != injection for rule in event.active_rules)
+        if is_last_rule and (own := self._open[event.node].pop(injection, None)):
+            own.closed_by = event
 
-    def _end(self, injection: Injection | None, t: int) -> None:
-        if self._faults.pop(injection, None) is None:
-            return
-        self.changes = replace(self.changes, ended=(*self.changes.ended[-_REMEMBERED:], injection))
-        for node, reported in self._reported.items():
-            if injection in reported:
-                self._awaited[node][injection] = t
+    def _end(self, injection: Injection | None, event: Fault | Heal) -> bool:
+        """End a fault at all nodes, and return whether it was active."""
+        active = list(self._find_active(injection))
+        for own in active:
+            own.ended_by = event
+        if active:
+            self.changes = replace(self.changes, ended=(*self.changes.ended[-_REMEMBERED:], injection))
+        return bool(active)
 
     def _correct_missed_commands(self, event: Event) -> bool:
         """Believe the log of a node that runs, and still has not reported what the other nodes have."""
-        awaited = self._awaited[event.node]
-        missed = [injection for injection, since in awaited.items() if event.t - since > COMMAND_TIMEOUT_SECONDS * 1e6]
-        for injection in missed:
-            del awaited[injection]
-            reported = self._reported[event.node].get(injection)
-            has_expired = reported is not None and reported.expires is not None and reported.expires <= event.t
-            if not has_expired:
-                self._follow_report(event.node, injection)
-        return bool(missed)
-
-    def _follow_report(self, node: int, injection: Injection | None) -> None:
-        """Let a node apply a fault if its own log says so."""
-        fault = self._faults.get(injection)
-        reported = self._reported[node].get(injection)
-        if fault is None:
-            if reported is not None:
-                self._faults[injection] = replace(reported, replaces=())
-            return
-        nodes = fault.nodes | {node} if reported else fault.nodes - {node}
-        if nodes:
-            self._faults[injection] = replace(fault, nodes=nodes)
-        else:
-            del self._faults[injection]
+        if isinstance(event, PeerDown | PeerUp | Stop):  # a node that was frozen may log these before it catches up on commands
+            return False
+        overdue = event.t - COMMAND_TIMEOUT_SECONDS * 1e6
+        has_changed = False
+        for injection, own in list(self._open[event.node].items()):
+            if not own.is_logged and own.report.t < overdue:
+                del self._open[event.node][injection]
+                has_changed = True
+            elif own.ended_by and own.ended_by.t < overdue:
+                fault = self._find_fault(own.report)
+                if fault.expires is None or fault.expires > event.t:
+                    own.fault = fault
+                    own.ended_by = None
+                    has_changed = True
+        return has_changed

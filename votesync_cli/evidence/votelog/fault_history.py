@@ -5,13 +5,12 @@ the evidence ends lasts `FOREVER`, and a display cuts that to the time that it s
 """
 
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from operator import attrgetter
 from typing import NamedTuple
 
-from node_runtime.protocol.fault_tracker import COMMAND_TIMEOUT_SECONDS
 from node_runtime.protocol.faults import FaultRule, Injection
+from votesync_cli.evidence.votelog.active_faults import ActiveFaults, NodeFault
 from votesync_cli.evidence.votelog.downtimes import (
     FOREVER,
     Downtime,
@@ -63,22 +62,14 @@ class FaultHistory:
     losses: Mapping[int, Mapping[int, int]]
 
 
-class _Ending(NamedTuple):
-    """The first report that a fault has ended."""
-
-    t: int
-    how: str
-    replaced_by: FaultRule | None = None
-
-
 def build_fault_history(recording: Recording) -> FaultHistory:
     """Work out the history from the vote logs, and from the downtimes that were seen from outside."""
     logs: dict[int, list[Event]] = {node: [] for node in recording.nodes}
     silences = []
     lost = LostNodes()
     losses = {FOREVER: lost.since}
-    endings: dict[Injection | None, _Ending] = {}
-    originals: dict[Injection | None, Injection | None] = {}  # of each fault that was only injected again
+    reported: list[NodeFault] = []
+    faults = ActiveFaults(reported)
     for event in recording.events:
         log = logs[event.node]
         match event:
@@ -86,74 +77,52 @@ def build_fault_history(recording: Recording) -> FaultHistory:
                 silences.append(Silence(log[-1], event.t, lost.since.get(event.node)))
             case Leader():
                 losses[event.t] = dict(lost.since)
-            case Heal(detail=FaultRule(injection=injection)):
-                endings.setdefault(injection, _Ending(event.t, event.ending))
-            case Fault(detail=new):
-                for old in event.replaces:
-                    endings.setdefault(old.injection, _Ending(event.t, "replaced", new))
-                    if old.groups == new.groups:
-                        originals[new.injection] = originals.get(old.injection, old.injection)
         log.append(event)
         lost.apply(event)
+        faults.apply(event)
     silences += [Silence(log[-1], FOREVER, lost.since.get(node)) for node, log in logs.items() if log]
     member_lists = list_members(recording.events)
     downtimes = find_downtimes(logs, silences, recording.observed, member_lists)
     has_run_ended = any(isinstance(event, Stop) for event in recording.events[-1:])
-    node_faults = []
-    for node, log in logs.items():
-        own = [each for each in downtimes if each.node == node and not (has_run_ended and each.is_end_of_run)]
-        for report, closing in _pair_reports(log):
-            node_faults.append(_find_node_period(report, closing, own, endings.get(report.detail.injection)))
-    node_faults.sort(key=attrgetter("start"))
-    return FaultHistory(downtimes, _join_periods(node_faults, originals), node_faults, member_lists, losses)
+    interruptions = [each for each in downtimes if not (has_run_ended and each.is_end_of_run)]
+    node_faults = [_find_node_period(own, interruptions) for own in reported]
+    joined = _join_periods(node_faults, [own.report for own in reported])
+    return FaultHistory(downtimes, joined, node_faults, member_lists, losses)
 
 
-def _pair_reports(log: Iterable[Event]) -> Iterator[tuple[Fault, Heal | Start | None]]:
-    """Yield a node's first report of each fault, with the `heal` of its last rule, or else with the node's next start."""
-    reports: dict[Injection | None, Fault] = {}
-    for event in log:
-        match event:
-            case Start():  # the node logs the faults that survive a restart again
-                yield from ((report, event) for report in reports.values())
-                reports = {}
-            case Fault():
-                reports.setdefault(event.detail.injection, event)
-            case Heal(detail=FaultRule(injection=injection)) if injection in reports:
-                if all(rule.injection != injection for rule in event.active_rules):
-                    yield reports.pop(injection), event
-    yield from ((report, None) for report in reports.values())
-
-
-def _find_node_period(
-    report: Fault, closing: Heal | Start | None, downtimes: Sequence[Downtime], ending: _Ending | None
-) -> FaultPeriod:
-    """Return the time in which a node had a fault. `downtimes` are those of the node."""
+def _find_node_period(own: NodeFault, downtimes: Sequence[Downtime]) -> FaultPeriod:
+    """Return the time in which a node had a fault."""
+    report = own.report
+    closed_by = own.closed_by
+    ended_by = own.ended_by
     period = FaultPeriod(report.detail, report.t, FOREVER, (report.node,), "open")
-    if isinstance(closing, Heal):
-        period = period._replace(end=closing.t, ending=closing.ending)
-    elif (down_at := _find_end_of_process(downtimes, closing.t if closing else FOREVER)) < FOREVER:
+    if isinstance(closed_by, Heal):
+        if isinstance(ended_by, Heal) and ended_by.ending == "healed" and not closed_by.late:
+            ended_by = closed_by  # a command reaches one node after the other, which matters to the rounds in between
+    elif (down_at := _find_end_of_process(downtimes, report.node, closed_by.t if closed_by else FOREVER)) < FOREVER:
         period = period._replace(end=max(report.t, down_at), ending="down")
-    if ending is None or not period.start <= ending.t <= period.end:
+    if ended_by is None or ended_by.t > period.end:
         return period
-    if isinstance(closing, Heal) and not closing.late and ending.how == "healed":
-        return period  # a command reaches one node after the other, which matters to the rounds in between
-    was_paused = any(each.kind == "paused" and each.start <= ending.t < each.end for each in downtimes)
-    was_frozen = closing.late if isinstance(closing, Heal) else was_paused
-    if was_frozen or ending.how == "expired" or period.end - ending.t <= COMMAND_TIMEOUT_SECONDS * 1e6:
-        return period._replace(end=ending.t, ending=ending.how, replaced_by=ending.replaced_by)
-    return period  # the node has missed the command
+    if isinstance(ended_by, Fault):
+        return period._replace(end=ended_by.t, ending="replaced", replaced_by=ended_by.detail)
+    return period._replace(end=ended_by.t, ending=ended_by.ending)
 
 
-def _find_end_of_process(downtimes: Sequence[Downtime], t: int) -> int:
+def _find_end_of_process(downtimes: Sequence[Downtime], node: int, t: int) -> int:
     """Return since when a node had been down at a time, or that time if it was running."""
     for downtime in reversed(downtimes):
-        if downtime.kind == "down" and downtime.start < t <= downtime.end:
+        if downtime.node == node and downtime.kind == "down" and downtime.start < t <= downtime.end:
             t = downtime.start
     return t
 
 
-def _join_periods(periods: Iterable[FaultPeriod], originals: Mapping[Injection | None, Injection | None]) -> list[FaultPeriod]:
+def _join_periods(periods: Iterable[FaultPeriod], reports: Iterable[Fault]) -> list[FaultPeriod]:
     """Return a period for each fault, from its first node to its last. One that is injected again continues its period."""
+    originals: dict[Injection | None, Injection | None] = {}
+    for report in reports:
+        for old in report.replaces:
+            if old.groups == report.detail.groups:
+                originals[report.detail.injection] = originals.get(old.injection, old.injection)
     groups = defaultdict(list)
     for period in periods:
         groups[originals.get(period.fault.injection, period.fault.injection)].append(period)

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.run_builders import FakeCluster
+from votesync_cli.evidence.votelog.cluster_state import ClusterTracker
 from votesync_cli.evidence.votelog.fault_history import build_fault_history
 from votesync_cli.evidence.votelog.recording import ManualAction, list_commanded_downtimes
 from votesync_cli.evidence.votelog.vote_stats import find_leadership_periods
@@ -159,7 +160,31 @@ def test_a_fault_that_is_healed_while_a_node_is_paused_ends_for_that_node_too(de
 
 def test_a_fault_goes_on_at_a_node_that_has_missed_the_command_to_heal_it(delayed):
     log_delay(at(delayed, 20), "heal", [1])
+    at(delayed, 30).round(0)
     assert list_periods(build_history(delayed).faults) == [((1, 2), 10, 100, "open")]
+
+
+@pytest.mark.parametrize(
+    ("silent", "commands", "nodes"),
+    [
+        pytest.param({2}, [], [], id="frozen without a recorded command"),
+        pytest.param((), [(15, "pause", 2), (25, "unpause", 2)], [2], id="resumed, and runs on without healing it"),
+    ],
+)
+def test_the_periods_and_the_state_agree_on_a_node_that_does_not_report_a_heal(delayed, silent, commands, nodes):
+    log_delay(at(delayed, 20), "heal", [1])
+    at(delayed, 30).round(0, silent=silent)
+    tracker = ClusterTracker()
+    for event in delayed.recording().events:
+        tracker.apply(event)
+    assert [node for fault in tracker.state().faults for node in fault.nodes] == nodes
+    assert [period.nodes[0] for period in build_history(delayed, *commands).node_faults if period.is_open] == nodes
+
+
+def test_a_fault_does_not_return_when_a_paused_node_is_stopped(delayed):
+    log_delay(at(delayed, 20), "heal", [1])
+    at(delayed, 30).log_event(2, "stop")
+    assert list_periods(build_history(delayed, (15, "pause", 2)).faults) == [((1, 2), 10, 20, "healed")]
 
 
 def test_a_leadership_ends_with_a_kill_that_nobody_noticed():
