@@ -21,6 +21,8 @@ LINES_PER_ROUND = 6  # a little more than a leader usually logs; if that is too 
 _ROUND_EVENT = re.compile(r'"event": ?"(?:ballot|vote|decided|grant|turn|written)"')
 _ROUND = re.compile(r'"round": ?(\d{1,18})\b')
 _FIRST = re.compile(r'"first": ?(\d{1,18})\b')
+_DETAIL_LINE = re.compile(rb'\n\{"ts":[\d.]+,"mono":\d+,"node":\d+,"event":"(?:vote|grant|turn)",.*')
+_ROUND_IN_TEXT = re.compile(rb'"round":(\d{1,18})')
 _LAST_ROUND = re.compile(rb'.*"round":(\d{1,18}),', re.DOTALL)
 
 
@@ -117,6 +119,12 @@ def _skipped_lines_pattern(interval: int) -> re.Pattern[bytes]:
     kind = r'(?:ballot|decided|grant|turn|written)","term":\d+|vote","term":\d+,"first":(\d+)(?=,"round":\1,)'
     line = rf'^{{"ts":[\d.]+,"mono":\d+,"node":\d+,"event":"(?:{kind}),"round":(?!\d*{multiple},)\d+,.*\n'
     return re.compile(line.encode(), re.MULTILINE)
+
+
+def remove_old_details(up_to: int, text: bytes) -> bytes:
+    """Remove the votes, grants and turns that follow the first of some whole lines, unless a round is after `up_to`."""
+    highest = max(map(int, _ROUND_IN_TEXT.findall(text)), default=0)
+    return _DETAIL_LINE.sub(b"", text) if highest <= up_to else text
 
 
 def mentions_round(line: str, number: int) -> bool:

@@ -27,6 +27,7 @@ from votesync_cli.views.stats import Distribution, compute_distribution
 RATE_WINDOW = 10.0  # seconds over which rates are measured
 HISTORY_SECONDS = 60  # the length of the latency history
 MISSED_VOTE_ROUNDS = 200  # rounds in which missing votes are counted
+WHOLE_ROUNDS = MISSED_VOTE_ROUNDS + MAX_LOST_ROUNDS  # the last rounds of old logs, which are decoded whole
 MAX_EVENTS = 50  # cluster events that are kept
 DEFAULT_ROUNDS = 20  # rounds that are kept by default
 _NODE_ID = re.compile(r"-?[0-9]{1,18}")
@@ -69,7 +70,7 @@ class RoundMeter:
     def add_logs(self, lines: Iterable[str], nodes: Iterable[int], last_round: int) -> None:
         """Add vote logs that have reached `last_round`. Only the rounds shortly before it are decoded whole."""
         stream = VoteStream(nodes)
-        sampler = Sampler(skip_up_to=last_round - MISSED_VOTE_ROUNDS - MAX_LOST_ROUNDS)
+        sampler = Sampler(skip_up_to=last_round - WHOLE_ROUNDS)
         for items in stream.read_old_lines(self._skip_old_rounds(lines, sampler, stream)):
             self.add_items(items)
         self.add_items(stream.close())

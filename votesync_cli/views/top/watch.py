@@ -4,6 +4,7 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.idle_clients import idle_clients_line
@@ -16,7 +17,7 @@ from votesync_cli.evidence.reading.following import VIEWER_NICENESS, ClusterFoll
 from votesync_cli.evidence.runs.logs import start_of_last_rounds
 from votesync_cli.evidence.votelog.events import LogReader, RoundEvent
 from votesync_cli.evidence.votelog.rounds import RoundView
-from votesync_cli.evidence.votelog.sampling import Sampler
+from votesync_cli.evidence.votelog.sampling import Sampler, remove_old_details
 from votesync_cli.evidence.votelog.stream import VoteStream
 from votesync_cli.evidence.votelog.text import format_time_of_day
 from votesync_cli.evidence.votelog.wording import describe_event
@@ -29,7 +30,7 @@ from votesync_cli.support import system
 from votesync_cli.support.debug_log import log_suppressed_error
 from votesync_cli.views.explain.lookup import explain_round, is_covered
 from votesync_cli.views.timeline.diagram import DiagramScope, Timeline, draw_timeline
-from votesync_cli.views.top.snapshot import DEFAULT_ROUNDS, ClusterSnapshot, RoundMeter, build_snapshot
+from votesync_cli.views.top.snapshot import DEFAULT_ROUNDS, WHOLE_ROUNDS, ClusterSnapshot, RoundMeter, build_snapshot
 
 HISTORY_SECONDS = 60.0  # how much of the vote logs is read for the first screen of `top`
 HISTORY_ROUNDS = 500  # a limit on that, since a busy cluster's last minute takes seconds to read
@@ -45,7 +46,8 @@ def take_cluster_snapshot(engine: Engine, project: ComposeProject, history_secon
     last_round = max((node.report.decided or 0 for node in nodes if node.kind.is_built_in), default=0)
     since = _start_of_history(engine, project, history_seconds)
     try:
-        lines = engine.logs(project, project.vote_loggers, follow=False, since=since or None)
+        line_filter = partial(remove_old_details, last_round - WHOLE_ROUNDS)
+        lines = engine.logs(project, project.vote_loggers, follow=False, since=since or None, line_filter=line_filter)
         meter.add_logs((line.line for line in lines), (node.id for node in project.nodes), last_round)
     except VotesyncError:  # the nodes' status is still useful without logs
         log_suppressed_error()

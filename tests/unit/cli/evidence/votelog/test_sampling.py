@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node_runtime.protocol.votelog import encode
-from votesync_cli.evidence.votelog.sampling import Sampler, sampling_interval
+from votesync_cli.evidence.votelog.sampling import Sampler, remove_old_details, sampling_interval
 
 
 def line(event: str, index: int, **more: object) -> str:
@@ -108,3 +108,17 @@ def test_old_rounds_are_omitted():
     assert not sampler.wants_line(line("written", 100))
     assert sampler.wants_line(line("written", 101))
     assert sampler.wants_line(line("vote", 104, first=99))
+
+
+@pytest.mark.parametrize(
+    ("up_to", "kept"),
+    [
+        pytest.param(7, ["ballot", "decided", "timeout", "written"], id="an old round"),
+        pytest.param(6, ["ballot", "vote", "decided", "grant", "timeout", "turn", "written"], id="a recent round"),
+    ],
+)
+def test_only_old_rounds_lose_their_votes_grants_and_turns(up_to, kept):
+    def join(kinds):
+        return "".join(f"{line(kind, 7).rstrip()}\n" for kind in kinds).encode()
+
+    assert remove_old_details(up_to, join(["ballot", "vote", "decided", "grant", "timeout", "turn", "written"])) == join(kept)

@@ -4,6 +4,7 @@ import io
 import json
 from dataclasses import replace
 from datetime import UTC
+from itertools import batched
 from typing import Any
 
 import pytest
@@ -17,12 +18,14 @@ from tests.support.vote_logs import make_cluster_event, make_round_view, read_st
 from votesync_cli.cluster.engines.base import NodeStatus
 from votesync_cli.evidence.votelog.events import TurnView
 from votesync_cli.evidence.votelog.recording import read_events
+from votesync_cli.evidence.votelog.sampling import remove_old_details
 from votesync_cli.result import CommandResult
 from votesync_cli.views.page import render_page_text as text_of
 from votesync_cli.views.top.snapshot import (
     HISTORY_SECONDS,
     MISSED_VOTE_ROUNDS,
     RATE_WINDOW,
+    WHOLE_ROUNDS,
     ClusterSnapshot,
     RoundMeter,
     build_snapshot,
@@ -280,7 +283,9 @@ def test_old_rounds_count_as_if_they_were_decoded_whole(order):
 
     def measure(last_round):
         meter = RoundMeter()
-        meter.add_logs(log, range(4), last_round)
+        texts = ("".join(f"{line}\n" for line in batch).encode() for batch in batched(log, 100, strict=False))
+        kept = b"".join(remove_old_details(last_round - WHOLE_ROUNDS, text) for text in texts)
+        meter.add_logs(kept.decode().splitlines(), range(4), last_round)
         return build_snapshot("p", (leads(),), meter, maker.ts)
 
     snapshot = measure(last_round)
