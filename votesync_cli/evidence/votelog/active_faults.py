@@ -86,7 +86,7 @@ class ActiveFaults:
         elif isinstance(event, Heal):
             self._apply_heal(event)
         else:
-            return bool(self._open.get(event.node)) and self._correct_missed_commands(event)
+            return self.correct_missed_commands(event)
         return True
 
     def list_faults(self, down: Container[int] = ()) -> tuple[ActiveFault, ...]:
@@ -144,9 +144,10 @@ class ActiveFaults:
             self.changes = replace(self.changes, ended=(*self.changes.ended[-_REMEMBERED:], injection))
         return bool(active)
 
-    def _correct_missed_commands(self, event: Event) -> bool:
-        """Believe the log of a node that runs, and still has not reported what the other nodes have."""
-        if isinstance(event, PeerDown | PeerUp | Stop):  # a node that was frozen may log these before it catches up on commands
+    def correct_missed_commands(self, event: Event) -> bool:
+        """Believe a node that runs, and still has not reported what the others have. Return whether that changed anything."""
+        # A node that was frozen may log these events before it catches up on commands.
+        if not self._open.get(event.node) or isinstance(event, PeerDown | PeerUp | Stop):
             return False
         overdue = event.t - COMMAND_TIMEOUT_SECONDS * 1e6
         has_changed = False

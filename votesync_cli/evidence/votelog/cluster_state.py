@@ -61,6 +61,9 @@ class NodeState:
         return self.role == "leader" and self.process != "down"
 
 
+_UNKNOWN_NODE = NodeState()
+
+
 def term_at(terms: Terms, index: int) -> int | None:
     """Return the term of a round that a log has; None if that round is older than what the node reported."""
     for first, term in reversed(terms):
@@ -201,6 +204,9 @@ class ClusterTracker:
         """Apply one event. Return False if it changed nothing, or only `decided` or the `last_round` of its node."""
         self._lost.apply(event)
         match event:
+            case events.RoundEvent():
+                have_faults_changed = self._faults.correct_missed_commands(event)
+                return self._apply_round_event(event) or have_faults_changed
             case events.Fault() | events.Heal():
                 absent = [number for number, node in self._nodes.items() if node.process in ("down", "paused")]
                 self._faults.apply(event, absent)
@@ -208,9 +214,6 @@ class ClusterTracker:
                 if isinstance(event, events.Heal):
                     self._forget_released_timer(event)
                 return True
-            case events.RoundEvent():
-                have_faults_changed = self._faults.apply(event)
-                return self._apply_round_event(event) or have_faults_changed
         self._faults.apply(event)
         self._nodes[event.node] = self._apply_to_node(self._mark_running(event), event)
         self._apply_to_others(event)
@@ -291,7 +294,7 @@ class ClusterTracker:
         return newest.voters, newest.learners
 
     def _mark_running(self, event: Event) -> NodeState:
-        node = self._nodes.get(event.node, NodeState())
+        node = self._nodes.get(event.node, _UNKNOWN_NODE)
         # If a node logs no `state` event, its role has to be inferred: a candidate that logs an event of a later term
         # has become a follower. If it has begun that term itself, the event is `election`, which makes it a candidate again.
         if node.role == "candidate" and node.term != event.term and not node.logs_state:
@@ -299,7 +302,7 @@ class ClusterTracker:
         return replace(node, process="running", term=event.term, voted_for=node.voted_for if node.term == event.term else None)
 
     def _apply_round_event(self, event: events.RoundEvent) -> bool:
-        node = self._nodes.get(event.node, NodeState())
+        node = self._nodes.get(event.node, _UNKNOWN_NODE)
         has_changed = node.process != "running" or node.term != event.term
         if has_changed:
             self._nodes[event.node] = self._mark_running(event)

@@ -150,14 +150,15 @@ def _select_outline(lines: Sequence[_NodeLine]) -> Iterator[_NodeLine]:
 
 def _build_chunk(matches: list[re.Match[bytes]]) -> _Chunk:
     lines = [match.string.rstrip(b"\n") for match in matches]
-    first_round = min(int(match["first"] or match["round"]) for match in matches)
-    last_round = max(int(match["round"]) for match in matches)
+    nodes, firsts, lasts = zip(*map(re.Match.groups, matches), strict=True)
+    rounds = list(map(int, set(lasts)))
+    first_round = min([*rounds, *map(int, filter(None, set(firsts)))])
     text = b"\n".join(lines)
     offsets = list(map(int, _OFFSET.findall(text)))
     return _Chunk(
-        rounds=range(min(first_round, last_round), last_round + 1),
+        rounds=range(first_round, max(rounds) + 1),
         offsets=range(min(offsets), max(offsets) + 1) if offsets else range(0),
-        outline=tuple(_select_outline([(match["node"], line) for match, line in zip(matches, lines, strict=True)])),
+        outline=tuple(_select_outline(list(zip(nodes, lines, strict=True)))),
         compressed=zlib.compress(text, 1),
     )
 

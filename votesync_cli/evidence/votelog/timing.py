@@ -10,7 +10,7 @@ Four times are not logged directly:
   between the known times around them, and are not `is_exact`.
 """
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from itertools import groupby
 from typing import NamedTuple
 
@@ -180,61 +180,47 @@ def list_grant_holds(trace: RoundTrace, grant: Grant) -> list[TurnHold]:
 
     If the turns were granted again, the first writer that had not finished held the permission until then.
     """
-    untimed = _list_untimed_holds(trace, grant)
+    writers, writes = _list_writers(trace, grant)
     grant_end, was_superseded = _find_grant_end(trace, grant)
     start = grant.t
     grantor = grant.node
     chain: list[TurnHold] = []
-    for index, hold in enumerate(untimed):
-        next_write = _find_next_write(untimed[index:])
+    for index, (first, last, writer) in enumerate(writers):
+        write = writes[index]
+        next_write = write or next(filter(None, writes[index:]), None)
         is_stalled = (
             was_superseded and grant_end is not None and (next_write is None or next_write.t > grant_end + MAX_LOG_DELAY_US)
         )
-        if hold.write_event is not None and not is_stalled:
-            end = hold.write_event.t if grant_end is None else min(hold.write_event.t, grant_end)
+        if write is not None and not is_stalled:
+            end = write.t if grant_end is None else min(write.t, grant_end)
         elif grant_end is not None and is_stalled:
             end = grant_end
         elif grant_end is not None and next_write is None:
-            end = start + (grant_end - start) // (len(untimed) - index)
+            end = start + (grant_end - start) // (len(writers) - index)
         elif next_write is not None:
-            end = start + (next_write.t - start) // next_write.hold_count
+            end = start + (next_write.t - start) // (writes.index(next_write, index) - index + 1)
         else:
             break  # not known to be written
         end = max(start, end)
-        chain.append(TurnHold(hold.turn, hold.last_turn, hold.writer, grantor, start, end, grant, hold.write_event))
+        chain.append(TurnHold(first, last, writer, grantor, start, end, grant, write))
         if is_stalled:
             break
         start = end
-        grantor = hold.writer
+        grantor = writer
     return chain
 
 
-class _NextWrite(NamedTuple):
-    """The time of the next logged write, and the number of holds up to and including its own."""
-
-    t: int
-    hold_count: int
-
-
-def _find_next_write(remaining: Iterable[TurnHold]) -> _NextWrite | None:
-    for count, hold in enumerate(remaining, 1):
-        if hold.write_event is not None:
-            return _NextWrite(hold.write_event.t, count)
-    return None
-
-
-def _list_untimed_holds(trace: RoundTrace, grant: Grant) -> list[TurnHold]:
-    """Return a hold without times for the consecutive turns of each writer, with the event that reports them as written."""
+def _list_writers(trace: RoundTrace, grant: Grant) -> tuple[list[tuple[int, int, int]], list[Turn | None]]:
+    """Return (first turn, last turn, writer) for the consecutive turns of each writer, and the event of each one's write."""
     events = (event for event in trace.turns if event.term == grant.term and event.attempt == grant.attempt and event.turns)
-    writes = {(max(event.numbers), event.node): event for event in events}
-    untimed = []
-    for writer, group in groupby(enumerate(grant.writers, grant.turn), key=lambda item: item[1]):
-        numbers = [number for number, _ in group]
-        first = numbers[0]
-        last = numbers[-1]
-        write = writes.get((last, writer), writes.get((first, writer)))
-        untimed.append(TurnHold(first, last, writer, grant.node, 0, 0, grant, write))
-    return untimed
+    logged = {(max(event.numbers), event.node): event for event in events}
+    writers = []
+    first = grant.turn
+    for writer, turns in groupby(grant.writers):
+        last = first + len(list(turns)) - 1
+        writers.append((first, last, writer))
+        first = last + 1
+    return writers, [logged.get((last, writer)) or logged.get((first, writer)) for first, last, writer in writers]
 
 
 def _find_grant_end(trace: RoundTrace, grant: Grant) -> tuple[int | None, bool]:
