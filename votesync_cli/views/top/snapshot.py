@@ -16,7 +16,7 @@ from votesync_cli.evidence.cluster_advice import advise_on_cluster, lacks_majori
 from votesync_cli.evidence.lag import count_lag, find_leader
 from votesync_cli.evidence.votelog.events import Ballot, ClusterEvent, Decided
 from votesync_cli.evidence.votelog.rounds import MAX_LOST_ROUNDS, RoundView, StreamItem, VoteView
-from votesync_cli.evidence.votelog.sampling import Sampler, mentions_round
+from votesync_cli.evidence.votelog.sampling import Sampler
 from votesync_cli.evidence.votelog.stream import VoteStream
 from votesync_cli.evidence.votelog.voters import VoterHistory
 from votesync_cli.result import CommandResult
@@ -79,12 +79,12 @@ class RoundMeter:
         """Yield the lines for the stream. The skipped rounds show only in the rates and the latencies, so count them here."""
         message_counts: dict[int, int] = {}
         decisions: dict[int, tuple[float, int]] = {}
-        member_rounds: list[int] = []  # never skipped, since they show whether a change of the members was decided
+        member_rounds: list[str] = []  # never skipped, since they show whether a change of the members was decided
         for line in lines:
-            if sampler.wants_line(line) or (member_rounds and any(mentions_round(line, each) for each in member_rounds)):
+            if sampler.wants_line(line) or (member_rounds and any(each in line for each in member_rounds)):
                 yield line
                 if '"event":"members"' in line and (row := votelog.decode(line)):
-                    member_rounds.append(row.get("round", 0))
+                    member_rounds.append(f'"round":{row.get("round", 0)},')
             elif '"event":"ballot"' in line or '"event":"decided"' in line:
                 event = stream.reader.read(line)
                 if isinstance(event, Ballot):
