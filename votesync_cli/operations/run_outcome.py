@@ -43,7 +43,7 @@ from votesync_cli.result import plural
 from votesync_cli.verify.decision import Result
 from votesync_cli.verify.finding import Code, Step
 from votesync_cli.verify.result.judge import judge_run
-from votesync_cli.verify.result.message_count import describe_shortfall
+from votesync_cli.verify.result.message_count import count_added
 from votesync_cli.verify.result.run_facts import FileFacts, RunFacts, RunState, summarize_file
 from votesync_cli.verify.result.stored_facts import STILL_WRITING, ChaosFacts, FileState, StoredFacts, TurnCount
 from votesync_cli.verify.verdict import CheckedFile, Report, Status, Verdict
@@ -80,9 +80,10 @@ def conclude_run(
     steps = list_steps(facts, run_evidence, request, repair=file.advice, is_restarted=is_restarted, cause=cause)
     report = Report.of(whole, judge_run(facts, steps | dict(test_steps or {})))
     report = replace(_add_remarks(report, checked, facts, seen.pause, request), older_lines=older_lines)
-    state = replace(seen.file_state, expected=facts.expected_messages, shortfall=describe_shortfall(facts))
+    count = count_added(facts)
+    state = replace(seen.file_state, expected=facts.expected_messages, added=count.number if count.is_exact else None)
     if facts.chaos and facts.chaos.controls_clients:  # it has started them again, so the number says nothing about this file
-        state = replace(state, expected=0, shortfall="")
+        state = replace(state, expected=0)
     new = seen._replace(file_state=state).list_new_facts(stored)
     broken = [each for each in file.failed if each in report.failed]
     new = replace(

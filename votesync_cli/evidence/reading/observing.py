@@ -38,7 +38,6 @@ from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.support.jsonlines import parse_json_lines, pick_attributes
 from votesync_cli.support.printed_errors import escape_for_terminal, find_main_error
 from votesync_cli.support.unanswered_message import UnansweredMessage
-from votesync_cli.verify.result.questions import describe_unfinished_work
 from votesync_cli.verify.result.run_facts import IdleNode
 from votesync_cli.verify.result.stored_facts import FileState, ServiceFailure, StoredFacts
 
@@ -184,7 +183,7 @@ def _observe_file(
     starts = sorted(f"{each.service} {float(each.started_at or 0)}" for each in services if not _is_stopped(each))
     state = FileState(run_evidence.size, Start.at(file, run_evidence.size).digest, tuple(starts))
     same = next((each for each in last if (each.size, each.digest) == (state.size, state.digest)), state)
-    state = replace(state, expected=same.expected, shortfall=same.shortfall, is_appended=same.is_appended)
+    state = replace(state, expected=same.expected, added=same.added, is_appended=same.is_appended)
     if run_evidence.node_kind.is_built_in:
         return state, ()
     nodes = _list_idle_nodes(services, pause)
@@ -194,8 +193,9 @@ def _observe_file(
     if error_times := {node.name: node.error_at for node in idle_nodes if node.error_at}:
         state = replace(state, error_times=error_times, written_at=read_file_stamp(file)[1] / 1e9)
     if (pause.is_stalled or idle_nodes) and not (_has_faults(run_evidence, services) or run_evidence.is_remote):
-        hang = _describe_hang(run_evidence, unanswered) if pause.is_stalled else ""
-        state = replace(state, has_stopped=True, quiet_seconds=pause.seconds, hang=hang)
+        state = replace(state, has_stopped=True, quiet_seconds=pause.seconds)
+        if pause.is_stalled:
+            state = _add_unfinished_work(state, run_evidence, unanswered)
     return state, idle_nodes
 
 
@@ -212,15 +212,14 @@ def _has_faults(run_evidence: RunEvidence, services: Sequence[ServiceState]) -> 
     return any(map(_is_stopped, services)) or any(row.get("verb") == "fault" for row in _read_actions(run_evidence))
 
 
-def _describe_hang(run_evidence: RunEvidence, unanswered: int) -> str:
-    """Return a clause on what is unfinished in a file that has stopped, if anything is."""
+def _add_unfinished_work(state: FileState, run_evidence: RunEvidence, unanswered: int) -> FileState:
     file = run_evidence.file
     growth = FileGrowth(file, 0.0)
     has_open_round = bool(growth.messages and growth.count_open_messages())
     changed_at = read_file_stamp(file if file.exists() else file.parent)[1] / 1e9  # the user may have removed it
     started_at = max(each.started_at or 0 for each in run_evidence.services)
-    is_empty = not run_evidence.size and changed_at < started_at + _MARGIN_S
-    return describe_unfinished_work(unanswered=unanswered, has_open_round=has_open_round, is_empty=is_empty)
+    is_unwritten = not run_evidence.size and changed_at < started_at + _MARGIN_S
+    return replace(state, unanswered=unanswered, has_open_round=has_open_round, is_unwritten=is_unwritten)
 
 
 def _read_idle_node(run_evidence: RunEvidence, node: ServiceState, recorded: FileState | None) -> IdleNode:

@@ -7,8 +7,15 @@ from votesync_cli.verify.decision import Conclusion, NodeRow, decide
 from votesync_cli.verify.finding import FAILURES, Code, Finding, Findings, Question, Step, on_messages, on_run
 from votesync_cli.verify.result.message_count import count_added
 from votesync_cli.verify.result.own_nodes import check_own_nodes
-from votesync_cli.verify.result.questions import check_users_nodes, has_stopped_after_error, may_hang, may_lack_messages
+from votesync_cli.verify.result.questions import (
+    check_users_nodes,
+    describe_unfinished_work,
+    has_stopped_after_error,
+    may_hang,
+    may_lack_messages,
+)
 from votesync_cli.verify.result.run_facts import RunFacts
+from votesync_cli.verify.result.stored_facts import FileState
 from votesync_cli.verify.wording import count_unanswered
 
 
@@ -50,10 +57,17 @@ def _check_history(facts: RunFacts) -> Findings:
     numbers = [facts.expected_messages, *(state.expected for state in reversed(facts.file_states))]
     expected = next(filter(None, numbers), 0)
     for state, following in pairwise(facts.file_states):
-        shortfall = state.shortfall if state.expected <= expected else ""  # the user may have corrected the number
         is_ended = state.starts != following.starts or (state.size and not following.size)
-        if state.has_stopped and is_ended and (proof := state.hang or shortfall):
+        if state.has_stopped and is_ended and (proof := _prove_hang(state, expected)):
             yield on_run(Code.HANG, f"the run hung earlier: nothing was written for {state.quiet_seconds:,.0f}s, and {proof}")
+
+
+def _prove_hang(state: FileState, expected: int) -> str:
+    """Return a clause on what a file lacked when it had stopped, or ""."""
+    due = min(state.expected, expected)  # a number that was raised since may include what a later start was to add
+    if state.added is not None and state.added < due:
+        return f"the nodes had written only {state.added:,} of the {due:,} that were expected"
+    return describe_unfinished_work(state.unanswered, has_open_round=state.has_open_round, is_empty=state.is_unwritten)
 
 
 def _check_file(facts: RunFacts) -> Findings:

@@ -164,7 +164,7 @@ def _check_calm_end(facts: RunFacts) -> Findings:
         yield on_run(Code.STILL_RUNNING, "the nodes went on writing after the part that was checked")
 
 
-def describe_unfinished_work(*, unanswered: int, has_open_round: bool, is_empty: bool) -> str:
+def describe_unfinished_work(unanswered: int, *, has_open_round: bool, is_empty: bool) -> str:
     """Return a clause on what proves a hang, if the file has stopped while clients run or wait; otherwise ""."""
     if unanswered:
         return count_unanswered(unanswered)
@@ -180,7 +180,7 @@ def _check_stall(facts: RunFacts) -> Finding:
     pause = f"nothing was written for {state.stalled_seconds:,.0f}s"
     if state.stopped_nodes:  # the assignment does not require that the others go on
         return on_run(Code.STOPPED, f"{_name_stopped(state.stopped_nodes, 'killed or stopped')}, and {pause}")
-    proof = describe_unfinished_work(unanswered=state.unanswered, has_open_round=file.has_open_round, is_empty=not file.size)
+    proof = describe_unfinished_work(state.unanswered, has_open_round=file.has_open_round, is_empty=not file.size)
     shortfall = describe_shortfall(facts)
     if proof or (shortfall and _rules_out_loss(file)):  # otherwise, the clients may have sent them all
         facts_of_hang = ", and ".join(filter(None, (pause, proof)))

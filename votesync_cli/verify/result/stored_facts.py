@@ -32,12 +32,15 @@ class FileState:
     seen_at: float = field(default=0.0, compare=False)
     quiet_seconds: float = field(default=0.0, compare=False)
     has_stopped: bool = False  # the user's nodes had written nothing for long, and none was stopped or had crashed
-    hang: str = ""  # a clause on what was unfinished then
+    # What was unfinished if it had stopped while clients ran or waited:
+    unanswered: int = 0
+    has_open_round: bool = False
+    is_unwritten: bool = False
     written_at: float = 0.0
     error_times: Mapping[str, float] = field(default_factory=dict)  # when each node that still ran had printed a traceback
     is_appended: bool = False  # it was seen to grow, and never to be overwritten
     expected: int = 0  # the number of `--messages` for these bytes
-    shortfall: str = ""  # a clause, if the run had certainly added fewer
+    added: int | None = None  # what `--messages` is compared with, if a check has counted that exactly
 
 
 @dataclass(frozen=True, slots=True)

@@ -126,14 +126,22 @@ def play(steps, options):
         return listed, plain, lab.check(*options)
 
 
-@pytest.mark.parametrize(("number", "has_hung"), [("250", True), ("2", False)], ids=["the same number", "a corrected one"])
-def test_too_few_messages_prove_a_hang_only_while_the_user_expects_that_many(tmp_path, monkeypatch, number, has_hung):
+@pytest.mark.parametrize(
+    ("first", "second", "proofs"),
+    [
+        pytest.param("250", "250", ["only 2 of the 250 that were expected"], id="the same number"),
+        pytest.param("250", "25", ["only 2 of the 25 that were expected"], id="a corrected number that is still higher"),
+        pytest.param("250", "2", [], id="a corrected number that the file had"),
+        pytest.param("2", "4", [], id="more are expected only after the next start"),
+    ],
+)
+def test_the_count_of_a_file_that_had_stopped_is_compared_at_each_check(tmp_path, monkeypatch, first, second, proofs):
     lab = Lab(tmp_path, monkeypatch)
     lab.rest()
-    assert lab.check("--messages", "250")["verdict"] == "FAIL"
-    lab.kill()
-    result = lab.check("--messages", number)
-    assert ("hang" in {finding["code"] for finding in result["findings"]}) is has_hung
+    lab.check("--messages", first)
+    lab.play(["start"])
+    findings = lab.check("--messages", second)["findings"]
+    assert [each["text"].partition(" had written ")[2] for each in findings if each["code"] == "hang"] == proofs
 
 
 @settings(max_examples=40, deadline=None)
