@@ -145,12 +145,12 @@ def find_inconclusive_reasons(
     doubts = []
     if all(outcome.skipped for outcome in outcomes):
         doubts.append("no fault could be injected")
-    elif not counts.under_load:
-        doubts.append(obstacle or "no client sent anything while a fault was active")
+    elif not (counts.under_load or obstacle):
+        doubts.append("no client sent anything while a fault was active")
     minimum *= max(1, clients)
     if counts.acked < minimum:
         doubts.append(f"only {counts.acked} messages were acknowledged, at least {minimum} are needed for a verdict")
-    if obstacle and doubts and obstacle not in doubts:
+    if obstacle and (doubts or not counts.under_load):
         doubts.insert(0, obstacle)
     if unchecked:
         doubts.append(f"not enough evidence to check {', '.join(unchecked)}")

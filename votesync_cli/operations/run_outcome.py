@@ -85,10 +85,8 @@ def conclude_run(
     if facts.chaos and facts.chaos.controls_clients:  # it has started them again, so the number says nothing about this file
         state = replace(state, expected=0)
     new = seen._replace(file_state=state).list_new_facts(stored)
-    broken = [each for each in file.failed if each in report.failed]
-    new = replace(
-        new, tests=tests[len(stored.tests) :], broken_rules=list_new_broken_rules(broken, stored.broken_rules, sha256)
-    )
+    broken_rules = list_new_broken_rules(file.failed, stored.broken_rules, sha256)
+    new = replace(new, tests=tests[len(stored.tests) :], broken_rules=broken_rules)
     if not request.is_read_only:
         _save_result(run_evidence, report, new, sha256)
     return report

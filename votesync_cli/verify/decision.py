@@ -55,25 +55,22 @@ class Conclusion(NamedTuple):
     Attributes:
         result: PASS, FAIL or INCONCLUSIVE.
         reason: The code of the finding that has decided, or `passed`.
-        clause: The reason in words, or what a PASS rests on.
+        sentence: The result, followed by the reason in words or by what a PASS rests on.
         answers: The answer to each question.
         findings: All findings, the most important first.
         next_step: A sentence, followed by commands on indented lines. It may be empty.
         idle_nodes: The nodes that still run, if the file has stopped growing and may not be whole.
+        clause: The sentence without the result, for a heading. It is not stored.
     """
 
     result: Result
     reason: Code
-    clause: str
+    sentence: str
     answers: Sequence[Answer]
     findings: Sequence[Finding] = ()
     next_step: str = ""
     idle_nodes: Sequence[NodeRow] = ()
-
-    @property
-    def sentence(self) -> str:
-        """The result and its reason, in the words of every display."""
-        return f"{self.result}: {self.clause}."
+    clause: str = ""
 
     @property
     def page(self) -> tuple[PagePart, ...]:
@@ -117,7 +114,8 @@ def decide(findings: Iterable[Finding], needs: Collection[Question], steps: Mapp
     else:
         step = " ".join(filter(None, [*dict.fromkeys(finding.advice for finding in deciding), steps.get(reason.step)]))
     answers = [_choose_answer(question, found) for question in Question]
-    return Conclusion(result, reason, _join_texts(deciding), answers, found, step)
+    clause = _join_texts(deciding)
+    return Conclusion(result, reason, f"{result}: {clause}.", answers, found, step, clause=clause)
 
 
 def _choose_answer(question: Question, ordered: Sequence[Finding]) -> Answer:
@@ -135,11 +133,10 @@ def read_conclusion(fields: Mapping[str, Any]) -> Conclusion | None:
     if "reason" not in fields:
         return None
     with suppress_and_log(KeyError, TypeError, ValueError):
-        result = Result(fields["verdict"])
         return Conclusion(
-            result,
+            Result(fields["verdict"]),
             Code(fields["reason"]),
-            str(fields["sentence"]).removeprefix(f"{result}: ").removesuffix("."),
+            str(fields["sentence"]),
             read_answers(fields["answers"]),
             [Finding.from_json(row) for row in fields["findings"]],
             str(fields["next_step"]),

@@ -571,7 +571,7 @@ def describe_success(rows: Sequence[Verdict]) -> Iterator[PagePart]:
             continue
         if row.remark:
             yield f"{capitalize(row.remark)}."
-        if row.needs not in _describe_rule(row):
+        if row.needs and row.rule in RULES and (row.is_partly_checked or not _has_room_for_needs(row)):  # otherwise its row says that
             rules_by_needs[row.needs].append(row.rule)
     for needs, rules in rules_by_needs.items():
         yield f"A full check of {', '.join(rules)} needs {needs}."
@@ -590,8 +590,11 @@ def _describe_rule(row: Verdict) -> str:
         return "a node's journal is damaged" if row.damaged else rule.failure
     if row.is_partly_checked:
         return f"checked for only {row.coverage}"
-    needs = f"needs {row.needs}"
-    return needs if len(needs) <= _DETAIL_WIDTH else "needs more evidence, see below"
+    return f"needs {row.needs if _has_room_for_needs(row) else 'more evidence, see below'}"
+
+
+def _has_room_for_needs(row: Verdict) -> bool:
+    return len(f"needs {row.needs}") <= _DETAIL_WIDTH
 
 
 def describe_failure(rows: Sequence[Verdict]) -> Iterator[PagePart]:

@@ -139,10 +139,9 @@ def recall_broken_rules(
 
 
 def list_new_broken_rules(failed: Sequence[Verdict], stored: Sequence[BrokenRule], sha256: str) -> tuple[BrokenRule, ...]:
-    """Return the facts for these failures, unless the run has the same first violation already."""
-    known = [(fact.row.get("rule"), fact.row.get("counterexample", {}).get("what")) for fact in stored]
-    new = (each for each in failed if (each.rule, each.counterexample and each.counterexample.what) not in known)
-    return tuple(BrokenRule(verdict.to_json(), sha256) for verdict in new if not verdict.is_open_round)
+    """Return the facts for these failures, unless the run knows already that the same bytes break that rule."""
+    known = [fact.row.get("rule") for fact in stored if fact.sha256 == sha256]
+    return tuple(BrokenRule(each.to_json(), sha256) for each in failed if each.rule not in known and not each.is_open_round)
 
 
 def _parse_failure(row: Mapping[str, Any]) -> Verdict:

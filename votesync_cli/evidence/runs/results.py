@@ -187,7 +187,7 @@ def _describe_verdict(summary: RunSummary) -> str:
 
 def _verdict_facts(verdict: RunVerdict) -> Iterator[tuple[str, str]]:
     if verdict.conclusion:
-        yield "reason", verdict.conclusion.clause
+        yield "reason", verdict.conclusion.sentence
     rules = [row for row in verdict.verify if "rule" in row]
     for status in ("FAIL", "PASS", "NOT CHECKED"):
         names = [str(row["rule"]) for row in rules if row.get("status") == status]

@@ -66,10 +66,17 @@ def test_a_report_gets_the_stored_failures_with_their_causes():
     assert [each.cause for each in report.diagnoses] == ["edit", "no-loss"]
 
 
-def test_a_violation_is_stored_once_however_often_the_growing_file_is_checked():
-    failed = [Verdict("order", Status.FAIL, "", counterexample=Counterexample("line 3 is late"))]
-    (fact,) = list_new_broken_rules(failed, (), "a")
-    assert list_new_broken_rules(failed, [fact], "b") == ()
+def test_a_broken_rule_is_stored_once_for_the_same_bytes_whatever_its_words():
+    stored = list_new_broken_rules([Verdict("order", Status.FAIL, "", counterexample=Counterexample("3 is late"))], (), "a")
+    reworded = Verdict("order", Status.FAIL, "", counterexample=Counterexample("line 3 is late"))
+    assert list_new_broken_rules([reworded], stored, "a") == ()
+
+
+def test_a_loss_that_was_found_again_in_the_grown_file_stays_without_its_evidence():
+    failed = [Verdict("no-loss", Status.FAIL, "", counterexample=Counterexample("message 3 is missing"))]
+    stored = list_new_broken_rules(failed, (), "a")
+    stored += list_new_broken_rules(failed, stored, "b")
+    assert [each.rule for each in recall([Verdict("no-loss", Status.NOT_CHECKED, "")], stored, "b").failed] == ["no-loss"]
 
 
 def test_facts_are_only_added_and_a_damaged_one_hides_no_other(tmp_path):

@@ -215,7 +215,7 @@ def test_all_displays_agree(facts):
     assert ": ".join(build_headline(SimpleNamespace(shown_verdict=report))).lower() == sentence.lower()
     assert verdict in run_listing("runs", [summary]).page[0].rows[0]
     assert details["verdict"].startswith(f"{verdict}, by verify")
-    assert f"{verdict}: {details['reason']}." == sentence
+    assert details["reason"] == sentence
     for page in describe_verdict(rows), describe_verdict(stored.rows):
         assert (page["verdict"], page["text"]) == (verdict, sentence)
 
