@@ -108,11 +108,9 @@ def decide(findings: Iterable[Finding], needs: Collection[Question], steps: Mapp
     reason = relevant[0].code if relevant else Code.PASSED
     deciding = [finding for finding in relevant if finding.code is reason]
     result = {Reply.NO: Result.FAIL, Reply.YES: Result.PASS}.get(reason.reply, Result.INCONCLUSIVE)
-    lacks_only_count = all(finding.needs_count or finding.answer is Reply.YES for finding in relevant)
-    if result is Result.INCONCLUSIVE and lacks_only_count and steps.get(Step.COUNT):
-        step = steps[Step.COUNT]
-    else:
-        step = " ".join(filter(None, [*dict.fromkeys(finding.advice for finding in deciding), steps.get(reason.step)]))
+    advice = dict.fromkeys(finding.advice for finding in deciding if finding.advice)
+    lacks_only_count = result is Result.INCONCLUSIVE and not advice and steps.get(Step.COUNT)
+    step = " ".join(filter(None, [*advice, steps.get(Step.COUNT if lacks_only_count else reason.step)]))
     answers = [_choose_answer(question, found) for question in Question]
     clause = _join_texts(deciding)
     return Conclusion(result, reason, f"{result}: {clause}.", answers, found, step, clause=clause)

@@ -48,7 +48,7 @@ class Step(Enum):
     WRITE = auto()  # the first message
     TEST = auto()  # again, or for the first time
     SLOW_TEST = auto()
-    COUNT = auto()  # with --messages. It takes the place of the others if that number is all that a PASS needs
+    COUNT = auto()  # with --messages. It has a text only if that number gives a PASS, and then takes the place of the others
     TEST_MORE = auto()
 
 
@@ -111,7 +111,7 @@ class Finding:
     lines: tuple[tuple[str, str], ...] = ()
     detail: str = ""  # sentences that are shown above the lines
     advice: str = ""  # sentences that are shown only if this finding decides the result
-    needs_count: bool = False  # it would not be made if --messages named the number of messages that there are
+    is_gap: bool = False  # in the clients' numbers, which is no doubt if the run has as many messages as --messages says
 
     @property
     def answer(self) -> Reply:

@@ -74,7 +74,7 @@ def _check_file(facts: RunFacts) -> Findings:
     """Yield the broken rules and the signs of a mistake, whoever has written the nodes, and what only --strict counts."""
     file = facts.file
     yield from (Finding.of_broken_rule(rule, clause) for rule, clause in file.broken_rules.items())
-    yield from (sign for sign in file.signs if not (sign.needs_count and count_added(facts).number == facts.expected_messages))
+    yield from (sign for sign in file.signs if not (sign.is_gap and count_added(facts).number == facts.expected_messages))
     if facts.may_be_stale:
         yield on_messages(Code.STALE_COPY, "this copy may be stale: it could not be brought up to date from the swarm")
     if not facts.is_strict:

@@ -57,7 +57,7 @@ def check_count(facts: RunFacts, *, has_ended: bool) -> Findings:
     text = _compare(count, facts)
     if has_all_messages(facts):
         if not (facts.chaos and facts.chaos.controls_clients):  # which has started them again
-            yield on_messages(Code.EXTRA_MESSAGES, text, needs_count=True)
+            yield on_messages(Code.EXTRA_MESSAGES, text)
     elif not count.is_exact:
         doubt = "they may have had more turns" if count.number < facts.expected_messages else "a turn may write several lines"
         yield on_messages(Code.NO_EVIDENCE, f"{text}, but {doubt}", advice=_COUNT_TURNS)

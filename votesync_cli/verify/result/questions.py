@@ -64,8 +64,8 @@ def _describe_end(facts: RunFacts) -> Finding:
         ending = _name_stopped(state.stopped_nodes, "killed or stopped") or "nothing has crashed"
         return on_run(Code.PASSED, f"the nodes wrote {count_added(facts).words}, and {ending}")
     if facts.file.has_own_format:
-        return on_run(Code.NO_EVIDENCE, "nothing shows that the nodes are done", needs_count=True)
-    return on_run(Code.NO_EVIDENCE, "it is not known whether any client has finished", needs_count=True)
+        return on_run(Code.NO_EVIDENCE, "nothing shows that the nodes are done")
+    return on_run(Code.NO_EVIDENCE, "it is not known whether any client has finished")
 
 
 def _name_stopped(names: Sequence[str], how: str = "stopped") -> str:
@@ -81,7 +81,7 @@ def _describe_idle_run(facts: RunFacts) -> Finding:
     text = f"the nodes wrote {count_added(facts).words}, and then stopped"
     if facts.expected_messages > count_added(facts).number:
         text += f", although {facts.expected_messages:,} were expected"
-    return on_run(Code.DONE_OR_HANGS, text, needs_count=True)
+    return on_run(Code.DONE_OR_HANGS, text)
 
 
 def _check_tracebacks(facts: RunFacts) -> Findings:
@@ -150,7 +150,7 @@ def _check_calm_end(facts: RunFacts) -> Findings:
     if has_all_messages(facts) and not (has_stopped and (state.unanswered or facts.file.has_open_round)):
         return
     if state.stopped_clients:
-        yield on_run(Code.STOPPED, _name_stopped(state.stopped_clients), needs_count=True)
+        yield on_run(Code.STOPPED, _name_stopped(state.stopped_clients))
     has_ended_early = state.has_crash or bool(state.stopped_clients)
     if state.stalled_seconds and (state.running_clients or state.unanswered) and not has_ended_early:
         yield _check_stall(facts)
@@ -159,9 +159,10 @@ def _check_calm_end(facts: RunFacts) -> Findings:
         yield on_run(code, count_unanswered(state.unanswered))
     elif running := state.running_clients:
         verbs = ("was", "were") if state.is_past else ("is", "are")
-        yield on_run(Code.STILL_RUNNING, f"{join_names(running)} {verbs[len(running) > 1]} still running", needs_count=True)
+        yield on_run(Code.STILL_RUNNING, f"{join_names(running)} {verbs[len(running) > 1]} still running")
     elif facts.file.is_partly_checked and not has_ended_early:
-        yield on_run(Code.STILL_RUNNING, "the nodes went on writing after the part that was checked")
+        text = "the nodes went on writing after the part that was checked"
+        yield on_run(Code.STILL_RUNNING, text, advice="The rest needs a check too.")
 
 
 def describe_unfinished_work(unanswered: int, *, has_open_round: bool, is_empty: bool) -> str:
@@ -188,7 +189,7 @@ def _check_stall(facts: RunFacts) -> Finding:
         return facts.blame(on_run(Code.HANG, f"the run {'hung' if state.is_past else 'hangs'}: {text}"))
     clients = "some clients" if state.finished_clients else "the clients"
     text = f"the nodes wrote {count_added(facts).words}, and then stopped while {clients} still ran"
-    return on_run(Code.DONE_OR_HANGS, text, needs_count=True)
+    return on_run(Code.DONE_OR_HANGS, text)
 
 
 def _rules_out_loss(file: FileFacts) -> bool:
@@ -231,7 +232,7 @@ def _check_stop(facts: RunFacts, chaos: ChaosFacts) -> Finding:
     if file.has_open_round:
         return facts.blame(on_run(Code.HANG, f"the run hangs within a round: {text}"))
     if not (shortfall := describe_shortfall(facts)):
-        return on_run(Code.DONE_OR_HANGS, text, needs_count=True)
+        return on_run(Code.DONE_OR_HANGS, text)
     text = f"the run hangs: {shortfall}; {text}"
     return facts.blame(on_run(Code.HANG, text)) if chaos.ending == "stalled" else on_run(Code.POSSIBLE_HANG, text)
 
@@ -259,7 +260,7 @@ def check_messages(facts: RunFacts) -> Findings:
     may_have_all = chaos and chaos.clients and (chaos.known_clients <= file.senders or file.may_share_names)
     if 0 < file.senders < finished and not (file.is_lossless or file.unread_lines or may_have_all or has_all_messages(facts)):
         text = f"{finished} clients finished, but the file has messages of only {file.senders}"
-        yield on_messages(Code.POSSIBLE_LOSS, text, needs_count=True)
+        yield on_messages(Code.POSSIBLE_LOSS, text)
     is_compared = file.has_own_format and file.size and facts.expected_messages not in (0, count_added(facts).number)
     if not is_compared:  # otherwise, `check_count` has said all that is known
         yield _count_messages(facts)
@@ -309,7 +310,7 @@ def _count_messages(facts: RunFacts) -> Finding:
     if file.unread_lines:
         code = Code.OWN_FORMAT if file.has_own_format else Code.NO_EVIDENCE
         text = f"{file.content}, but only messages in the assignment's format can be counted"
-        return on_messages(code, text, needs_count=file.has_own_format)
+        return on_messages(code, text)
     text = file.content + _describe_shares(file)
     if file.has_damaged_lines:
         return on_messages(Code.NO_EVIDENCE, f"{text}. Others may be in the damaged lines")
@@ -318,7 +319,7 @@ def _count_messages(facts: RunFacts) -> Finding:
     if is_expected:
         return on_messages(Code.PASSED, f"{text}, as expected")
     if doubt := _explain_doubtful_count(facts):
-        return on_messages(Code.NO_EVIDENCE, f"{text}. {doubt}", needs_count=True)
+        return on_messages(Code.NO_EVIDENCE, f"{text}. {doubt}")
     if file.is_lossless:
         return on_messages(Code.PASSED, f"{text}, as in the histories{' so far' if facts.state.running_clients else ''}")
     so_far = " so far" if facts.chaos and facts.chaos.ending == "writing" else ""

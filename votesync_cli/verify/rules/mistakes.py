@@ -222,4 +222,4 @@ def _describe_missing(subject: str, missing: Mapping[bytes, Sequence[range]]) ->
 
 def suspect_loss(detail: str) -> Finding:
     """Return the doubt for a sign of missing messages. A client need not count by one, so `--messages` can remove it."""
-    return on_messages(Code.POSSIBLE_LOSS, "messages may be missing", detail=detail, needs_count=True)
+    return on_messages(Code.POSSIBLE_LOSS, "messages may be missing", detail=detail, is_gap=True)

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from types import SimpleNamespace
 
+import pytest
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 
@@ -178,6 +179,19 @@ def test_an_inconclusive_result_has_a_next_step_that_keeps_the_options(facts):
             facts.is_strict,
             bool(facts.expected_messages),
         )
+
+
+@pytest.mark.parametrize(
+    ("file", "nodes", "beginning"),
+    [
+        pytest.param({}, [IdleNode("a")], "If that is all, run:", id="the nodes may be done"),
+        pytest.param({}, [DEAD], "If your program has handled that error", id="a node may have died"),
+        pytest.param({"is_partly_checked": True}, [], "The rest needs a check too.", id="the file has more than was counted"),
+    ],
+)
+def test_a_number_of_messages_is_suggested_unless_the_finding_has_advice_of_its_own(file, nodes, beginning):
+    state = FINISHED._replace(idle_nodes=nodes, needs_no_clients=True)
+    assert find_step(RunFacts(CORRECT._replace(is_lossless=False, **file), state)).startswith(beginning)
 
 
 def test_only_the_finding_that_decides_gives_its_advice():
