@@ -15,7 +15,6 @@ from node_runtime.client.history import now_mono
 from node_runtime.file_system import file_size
 from node_runtime.protocol.faults import FaultRule
 from votesync_cli.chaos.inject import read_stored_faults
-from votesync_cli.chaos.slow.run import list_replicas
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import last_lines
 from votesync_cli.cluster.project.node_names import NodeNames
@@ -167,7 +166,7 @@ class ClusterWatcher(threading.Thread):
         """Publish how the log of each node ends, however old that is. Without a cluster, the page keeps what it has."""
         if self._logs_votes or not self._has_new_lines or not self.service_states:
             return
-        names = [node.name for node in list_replicas(self.project.nodes)]
+        names = [node.name for node in self.project.list_replicas()]
         logs = {name: last_lines(self._engine, self.project, name, 2 * MAX_LAST_LINES) for name in names}
         self._hub.publish("lastLines", {name: list_last_lines(lines) for name, lines in logs.items()})
         self._has_new_lines = False

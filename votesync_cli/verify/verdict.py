@@ -571,9 +571,8 @@ def describe_success(rows: Sequence[Verdict]) -> Iterator[PagePart]:
             continue
         if row.remark:
             yield f"{capitalize(row.remark)}."
-        if (
-            row.needs and row.rule in RULES and (row.is_partly_checked or not _has_room_for_needs(row))
-        ):  # otherwise its row says that
+        is_in_table = row.rule not in RULES or (_has_room_for_needs(row) and not row.is_partly_checked)
+        if row.needs and not is_in_table:
             rules_by_needs[row.needs].append(row.rule)
     for needs, rules in rules_by_needs.items():
         yield f"A full check of {', '.join(rules)} needs {needs}."

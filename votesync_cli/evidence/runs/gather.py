@@ -144,7 +144,7 @@ def gather_evidence(
     )
     has_own_format = project.declared_file and size and not count.counts[BLOCK_START]
     is_counted = is_copied and not has_own_format
-    node_count = sum(1 for service in services if service.role == "node")
+    node_count = sum(len(service.replica_states) or 1 for service in services if service.role == "node")
     copies = {}
     if is_copied and project.has_copies:
         copies = _record_copies(project, stage, budget)

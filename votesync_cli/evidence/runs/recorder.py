@@ -78,7 +78,7 @@ def open_run(project: ComposeProject, engine: str, up_options: Mapping[str, Any]
             path=store.create_run_directory(directory, start.time),
             project=project.name,
             engine=engine,
-            nodes=len(project.nodes),
+            nodes=len(project.list_replicas()),
             clients=len(project.clients),
             started=start.time,
             continues=earlier_runs[-1].name if earlier_runs and has_earlier_rounds else "",

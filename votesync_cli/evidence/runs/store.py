@@ -88,7 +88,7 @@ class Run:
     path: Path
     project: str
     engine: str
-    nodes: int
+    nodes: int  # each replica counts
     clients: int
     started: datetime
     kept: datetime | None = None  # when evidence was last gathered
@@ -372,7 +372,8 @@ def continued_runs(run: Run) -> list[Run]:
 def has_all_votes(run: Run) -> bool:
     """Return whether the vote logs of all nodes were kept completely."""
     logs = {log.stem for log in (run.path / VOTES).glob("[!.]*.log")}
-    return run.state == "kept" and run.final and len(logs) == run.nodes and logs.isdisjoint(run.cut_logs)
+    services = len(run.node_names) or run.nodes  # replicas share a log
+    return run.state == "kept" and run.final and len(logs) == services and logs.isdisjoint(run.cut_logs)
 
 
 # --- what belongs to a run ---

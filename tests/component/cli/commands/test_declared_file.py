@@ -118,6 +118,12 @@ def test_one_service_with_replicas_is_a_cluster_that_only_compose_starts(tmp_pat
     assert project.start_obstacle.is_left_to_compose
 
 
+def test_a_run_counts_each_replica_as_a_node(tmp_path):
+    project = read(tmp_path, NODES | {"a": WRITER | {"scale": 3}})
+    recorder.ensure_open_run(project, "docker")
+    assert json.loads(votesync(tmp_path, "runs", "--json").stdout)["nodes"] == 4
+
+
 @pytest.mark.parametrize(("state", "status"), [("exited", "Exited (0) 1 second ago"), ("running", "Up 1 second")])
 def test_a_replica_does_not_hide_one_that_has_failed(state, status):
     replicas = [{"State": state, "Status": status, "Labels": {NUMBER: "1"}}]
