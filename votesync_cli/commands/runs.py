@@ -18,9 +18,8 @@ from votesync_cli.commands.typer_adapter import CommandApp
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
 from votesync_cli.evidence.reading.locate import find_runs_directory, resolve_run_directory
 from votesync_cli.evidence.runs import recorder, store
-from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.runs.gather import CopyBudget
-from votesync_cli.evidence.runs.logs import read_file_lines
+from votesync_cli.evidence.runs.logs import read_manual_actions
 from votesync_cli.evidence.runs.prune import find_prune_candidates, parse_age, remove_runs
 from votesync_cli.evidence.runs.results import RunSummary, prune_result, run_details, run_listing, size_notice
 from votesync_cli.global_options import GlobalOptions
@@ -80,7 +79,7 @@ def show(global_options: GlobalOptions, run: RunArgument = store.LATEST) -> Comm
     # How the suggested commands name this run: as the user did, unless that was only a prefix of its name.
     is_exact = Path(run).exists() or (listed.latest and run == store.LATEST)
     run_argument = quote_word(run) if is_exact else record.name
-    actions = tuple(parse_json_lines(read_file_lines(*files_in(record.path / store.MANUAL_ACTIONS))))
+    actions = tuple(parse_json_lines(read_manual_actions(record.path)))
     return run_details(listed, settings, actions, files, run_argument)
 
 

@@ -21,7 +21,7 @@ from votesync_cli.evidence.reading.earlier_starts import (
 )
 from votesync_cli.evidence.reading.evidence import NO_OVERRIDES, RunEvidence
 from votesync_cli.evidence.reading.missing_file import describe_other_files
-from votesync_cli.evidence.reading.observing import Observation, is_under_chaos, observe_run
+from votesync_cli.evidence.reading.observing import Observation, observe_run
 from votesync_cli.evidence.reading.own_lines import is_binary_file
 from votesync_cli.evidence.reading.service_findings import check_services, is_crash
 from votesync_cli.evidence.reading.stall import (
@@ -45,7 +45,7 @@ from votesync_cli.verify.finding import Code, Step
 from votesync_cli.verify.result.judge import judge_run
 from votesync_cli.verify.result.message_count import count_added
 from votesync_cli.verify.result.run_facts import FileFacts, RunFacts, RunState, summarize_file
-from votesync_cli.verify.result.stored_facts import STILL_WRITING, ChaosFacts, FileState, StoredFacts, TurnCount
+from votesync_cli.verify.result.stored_facts import STILL_WRITING, ChaosFacts, StoredFacts, TurnCount
 from votesync_cli.verify.verdict import CheckedFile, Report, Status, Verdict
 
 _MOMENTARY = (Code.CANNOT_WRITE, Code.STILL_RUNNING, Code.UNANSWERED, Code.STALE_COPY)  # they can end without a trace
@@ -70,7 +70,7 @@ def conclude_run(
     seen = observe_run(run_evidence, unanswered, stored)
     whole = recall_broken_rules(file, run_evidence, stored.broken_rules, sha256)
     tests = (*stored.tests, *filter(None, [test]))
-    facts = _gather_facts(checked._replace(report=whole), seen, stored.file_states, tests, request, is_test=test is not None)
+    facts = _gather_facts(checked._replace(report=whole), seen, tests, request, is_test=test is not None)
     facts = facts._replace(may_be_stale=may_be_stale)
     older_lines = (
         describe_older_lines(whole, run_evidence, evidence) if evidence.may_be_custom and not facts.untested_code else ""
@@ -93,13 +93,7 @@ def conclude_run(
 
 
 def _gather_facts(
-    checked: CheckedRun,
-    seen: Observation,
-    file_states: Sequence[FileState],
-    tests: Sequence[ChaosFacts],
-    request: Request,
-    *,
-    is_test: bool,
+    checked: CheckedRun, seen: Observation, tests: Sequence[ChaosFacts], request: Request, *, is_test: bool
 ) -> RunFacts:
     """Return all that the result depends on. Raises: OSError."""
     report, run_evidence, evidence, _ = checked
@@ -112,20 +106,19 @@ def _gather_facts(
     file = _gather_file(checked, chaos)
     expected = request.expected_messages or seen.file_state.expected
     is_counted = expected or evidence.may_be_custom
-    states = [*file_states, seen.file_state]
     return RunFacts(
         file,
         # Once the clients were stopped, the state of the services shows nothing about the program.
         RunState() if chaos and chaos.controls_clients else _gather_state(checked, seen),
         list(check_services(seen.failures, run_evidence.node_kind, tests)),
-        [replace(state, has_stopped=False) if is_under_chaos(run_evidence, state.seen_at) else state for state in states],
+        seen.file_states,
         tests,
         last_test,
         chaos,
         is_test,
         turns if is_as_tested else replace(turns, is_complete=False),
         count_earlier_entries(run_evidence, as_lines=bool(file.unread_lines)) if is_counted else 0,
-        any(state.is_appended and Start(state.size, state.digest).is_in(run_evidence.file) for state in states),
+        any(state.is_appended and Start(state.size, state.digest).is_in(run_evidence.file) for state in seen.file_states),
         expected,
         untested_code=describe_untested_code(report, run_evidence) if evidence.may_be_custom else "",
         has_failed_start=bool(describe_failed_start(run_evidence)),

@@ -20,8 +20,15 @@ from votesync_cli.evidence.reading.evidence import RunEvidence, name_runs
 from votesync_cli.evidence.reading.file_history import FilePart
 from votesync_cli.evidence.reading.finders import find_project_evidence, find_recorded_evidence
 from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.runs.extent import files_in
-from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, find_first_event_line, merge_by_time, read_file_lines
+from votesync_cli.evidence.runs.logs import (
+    ClusterLogs,
+    LogFiles,
+    find_first_event_line,
+    merge_by_time,
+    read_chaos_records,
+    read_file_lines,
+    read_manual_actions,
+)
 from votesync_cli.evidence.runs.recorded_services import has_other_nodes
 from votesync_cli.evidence.runs.store import Run
 from votesync_cli.evidence.votelog.blocks import parse_file_rounds
@@ -243,17 +250,10 @@ class RunReader:
     def _read_actions(self, parts: Sequence[EarlierPart], clocks: Clocks, base: int) -> list[ManualAction]:
         runs = [*(part.run for part in reversed(parts)), *filter(None, [self.evidence.run])]
         directories = [run.path for run in runs] or filter(None, [self.evidence.directory])
-        files = [file for directory in directories for file in files_in(directory / store.MANUAL_ACTIONS)]
-        actions = parse_manual_actions(read_file_lines(*files), clocks)
+        actions = parse_manual_actions(read_manual_actions(*directories), clocks)
         for run in runs:
-            # While a run is open, its records of chaos are still in the project.
-            project = self.evidence.project if run is self.evidence.run else None
-            chaos = project.paths.chaos if project else run.path / store.CHAOS
-            for name in run.chaos:
-                schedule, deeds = (
-                    read_file_lines(*files_in(chaos / name / file)) for file in ("schedule.jsonl", "deeds.jsonl")
-                )
-                actions += parse_chaos_actions(schedule, deeds, base)
+            for schedule, injected in read_chaos_records(run, self.evidence.project if run is self.evidence.run else None):
+                actions += parse_chaos_actions(schedule, injected, base)
         actions.sort(key=lambda action: action.time_on_axis(base))
         last_actions = {action.node: action for action in actions}
         for node in self.evidence.services:  # Compose may have started it again, which nobody records

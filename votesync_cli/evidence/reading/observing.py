@@ -30,8 +30,7 @@ from votesync_cli.evidence.reading.stall import (
     make_pause,
 )
 from votesync_cli.evidence.runs import recorder, store
-from votesync_cli.evidence.runs.extent import files_in
-from votesync_cli.evidence.runs.logs import read_file_lines
+from votesync_cli.evidence.runs.logs import read_chaos_records, read_manual_actions
 from votesync_cli.evidence.runs.starts import Start
 from votesync_cli.evidence.runs.verdicts import OUTDATED, RunVerdict, update_verdict
 from votesync_cli.support.debug_log import suppress_and_log
@@ -44,12 +43,23 @@ from votesync_cli.verify.result.stored_facts import FileState, ServiceFailure, S
 _MARGIN_S = 3.0  # between an event and the time that is recorded for it
 
 
+class _Faults(NamedTuple):
+    """What votesync has done to the services: the rows of the `manual` actions, and when each fault of `chaos` held."""
+
+    manual: Sequence[dict[str, Any]]
+    chaos: Sequence[tuple[float, float]]
+
+    def is_under_chaos(self, moment: float) -> bool:
+        return any(begun - _MARGIN_S <= moment <= ended + _MARGIN_S for begun, ended in self.chaos)
+
+
 class Observation(NamedTuple):
     """How a run stands: all its `failures`, the `new_failures` that it has not stored yet, and its file."""
 
     failures: Sequence[SeenFailure]
     new_failures: tuple[ServiceFailure, ...]
     file_state: FileState
+    file_states: Sequence[FileState]  # the stored ones and the present one. A stop under a fault of `chaos` does not count
     idle_nodes: Sequence[IdleNode]
     pause: Pause
 
@@ -101,9 +111,10 @@ def observe_run(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessag
     known = {_identify(failure): (failure, fact.seen_at) for fact in stored.failures for failure in _rebuild_failure(fact)}
     new = [failure for failure in present if _identify(failure) not in known and _may_count(failure)]
     known |= {_identify(failure): (failure, now) for failure in new}
+    faults = _read_faults(run_evidence)
     identities = set(map(_identify, present))
     failures = [
-        SeenFailure(failure, seen_at, key not in identities, _is_intended(run_evidence, failure.service, seen_at))
+        SeenFailure(failure, seen_at, key not in identities, _is_intended(run_evidence, faults, failure.service, seen_at))
         for key, (failure, seen_at) in known.items()
     ]
     facts = tuple(
@@ -111,8 +122,10 @@ def observe_run(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessag
         for each in new
     )
     pause = make_pause(run_evidence, unanswered, reported)
-    file_state, idle_nodes = _observe_file(run_evidence, pause, len(unanswered), stored.file_states[-1:])
-    return Observation(failures, facts, replace(file_state, seen_at=now), idle_nodes, pause)
+    state, idle_nodes = _observe_file(run_evidence, pause, faults, len(unanswered), stored.file_states[-1:])
+    states = [*stored.file_states, replace(state, seen_at=now)]
+    counted = [replace(each, has_stopped=False) if faults.is_under_chaos(each.seen_at) else each for each in states]
+    return Observation(failures, facts, states[-1], counted, idle_nodes, pause)
 
 
 def _may_count(failure: Failure) -> bool:
@@ -141,33 +154,25 @@ def _add_silent_restarts(failures: Sequence[Failure], services: Sequence[Service
     return [*failures, *(Failure(node, None, ()) for node in silent)]
 
 
-def _is_intended(run_evidence: RunEvidence, service: ServiceState, seen_at: float) -> bool:
+def _read_faults(run_evidence: RunEvidence) -> _Faults:
+    run = run_evidence.run or run_evidence.last_run
+    directory = run_evidence.record_directory
+    actions = parse_json_lines(read_manual_actions(directory) if directory else ())
+    records = read_chaos_records(run, run_evidence.project) if run else ()
+    spans = ((row.get("begun"), row.get("ended")) for _, injected in records for row in parse_json_lines(injected))
+    return _Faults(
+        [row for row in actions if isinstance(row.get("ts"), int | float)],
+        [(begun, ended) for begun, ended in spans if isinstance(begun, float) and isinstance(ended, float)],
+    )
+
+
+def _is_intended(run_evidence: RunEvidence, faults: _Faults, service: ServiceState, seen_at: float) -> bool:
     """Return whether votesync has ended a service. A command records that afterwards, so another one may see the end first."""
     names = {service.service, run_evidence.project.to_evidence_name(service.service) if run_evidence.project else ""}
-    actions = [row for row in _read_actions(run_evidence) if row.get("what") in names]
+    actions = [row for row in faults.manual if row.get("what") in names]
     before = [row for row in actions if row["ts"] <= seen_at]
     nearest = [*before[-1:], *actions[len(before) :][:1]]
-    return any(row.get("verb") in ("kill", "stop") for row in nearest) or is_under_chaos(run_evidence, seen_at)
-
-
-def is_under_chaos(run_evidence: RunEvidence, moment: float) -> bool:
-    """Return whether a fault of `chaos` was active at this Unix time."""
-    run = run_evidence.run or run_evidence.last_run
-    if run is None:
-        return False
-    records = run_evidence.project.paths.chaos if run_evidence.project else run.path / store.CHAOS
-    files = [file for name in run.chaos for file in files_in(records / name / "deeds.jsonl")]
-    for row in parse_json_lines(read_file_lines(*files)):
-        match row:
-            case {"begun": float(begun), "ended": float(ended)} if begun - _MARGIN_S <= moment <= ended + _MARGIN_S:
-                return True
-    return False
-
-
-def _read_actions(run_evidence: RunEvidence) -> list[dict[str, Any]]:
-    directory = run_evidence.record_directory
-    rows = parse_json_lines(read_file_lines(*files_in(directory / store.MANUAL_ACTIONS))) if directory else ()
-    return [row for row in rows if isinstance(row.get("ts"), int | float)]
+    return any(row.get("verb") in ("kill", "stop") for row in nearest) or faults.is_under_chaos(seen_at)
 
 
 def _is_stopped(service: ServiceState) -> bool:
@@ -175,7 +180,7 @@ def _is_stopped(service: ServiceState) -> bool:
 
 
 def _observe_file(
-    run_evidence: RunEvidence, pause: Pause, unanswered: int, last: Sequence[FileState]
+    run_evidence: RunEvidence, pause: Pause, faults: _Faults, unanswered: int, last: Sequence[FileState]
 ) -> tuple[FileState, Sequence[IdleNode]]:
     """Return the state of the file, and the user's nodes that still run if it has stopped."""
     file = run_evidence.file
@@ -192,7 +197,8 @@ def _observe_file(
     idle_nodes = [_read_idle_node(run_evidence, node, None) for node in nodes]
     if error_times := {node.name: node.error_at for node in idle_nodes if node.error_at}:
         state = replace(state, error_times=error_times, written_at=read_file_stamp(file)[1] / 1e9)
-    if (pause.is_stalled or idle_nodes) and not (_has_faults(run_evidence, services) or run_evidence.is_remote):
+    has_faults = any(map(_is_stopped, services)) or any(row.get("verb") == "fault" for row in faults.manual)
+    if (pause.is_stalled or idle_nodes) and not (has_faults or run_evidence.is_remote):
         state = replace(state, has_stopped=True, quiet_seconds=pause.seconds)
         if pause.is_stalled:
             state = _add_unfinished_work(state, run_evidence, unanswered)
@@ -206,10 +212,6 @@ def _list_idle_nodes(services: Sequence[ServiceState], pause: Pause) -> list[Ser
     if pause.seconds < (STALL_SECONDS if have_clients_ended else IDLE_SECONDS):
         return []
     return sorted((each for each in services if each.role == "node" and not has_ended(each)), key=lambda node: node.id)
-
-
-def _has_faults(run_evidence: RunEvidence, services: Sequence[ServiceState]) -> bool:
-    return any(map(_is_stopped, services)) or any(row.get("verb") == "fault" for row in _read_actions(run_evidence))
 
 
 def _add_unfinished_work(state: FileState, run_evidence: RunEvidence, unanswered: int) -> FileState:

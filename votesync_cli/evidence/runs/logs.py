@@ -1,4 +1,4 @@
-"""The vote logs of a run as lines: from files, or from the engine that runs the cluster."""
+"""The logs of a run as lines: its faults, and its vote logs from files or from the engine that runs the cluster."""
 
 import heapq
 import time
@@ -14,6 +14,7 @@ from votesync_cli.cluster.engines.log_files import lines_from_chunks, read_last_
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import parse_node_service_name
 from votesync_cli.errors import VotesyncError
+from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.events import LogReader, Start
 from votesync_cli.evidence.votelog.sampling import find_start_of_last_rounds
@@ -28,6 +29,22 @@ def read_file_lines(*paths: Path) -> Iterator[bytes]:
     for path in paths:
         with path.open("rb") as stream:
             yield from read_limited_lines(stream)
+
+
+def read_manual_actions(*runs: Path) -> Iterator[bytes]:
+    """Return the lines on what the user has done to the services of the runs in these directories. Raises: OSError."""
+    return read_file_lines(*(file for run in runs for file in files_in(run / store.MANUAL_ACTIONS)))
+
+
+def read_chaos_records(run: store.Run, project: ComposeProject | None) -> Iterator[tuple[Iterator[bytes], Iterator[bytes]]]:
+    """Yield the lines of the planned and of the injected faults of each `chaos` in a run. Raises: OSError.
+
+    While a run is open, these records are still in its `project`.
+    """
+    records = project.paths.chaos if project else run.path / store.CHAOS
+    for name in run.chaos:
+        schedule, injected = (files_in(records / name / file) for file in ("schedule.jsonl", "deeds.jsonl"))
+        yield read_file_lines(*schedule), read_file_lines(*injected)
 
 
 def read_file_texts(path: Path) -> Iterator[bytes]:
