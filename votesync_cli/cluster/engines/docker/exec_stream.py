@@ -3,10 +3,11 @@
 import contextlib
 import socket
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from docker.api.client import APIClient
+from requests import Response
 
 from votesync_cli.cluster.engines.docker.connection import NAMED_PIPE
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
@@ -16,6 +17,7 @@ from votesync_cli.support.debug_log import suppress_and_log
 CHUNK_BYTES = 64 * 1024
 _HEADER_BYTES = 8  # of a frame: the stream, three zeros, and the length
 _STDOUT = 1
+_last_upgrade = threading.local()
 
 
 class ExecFrames:
@@ -41,31 +43,40 @@ class ExecFrames:
 
 def start_exec(api: APIClient, exec_id: str) -> contextlib.AbstractContextManager[socket.socket]:
     """Start a command that was created, and return a context with a socket that is connected to its input and its output."""
-    return open_stream(api, api.exec_start(exec_id, socket=True))
+    return open_stream(api, lambda: api.exec_start(exec_id, socket=True))
 
 
 @contextlib.contextmanager
-def open_stream(api: APIClient, connection: Any) -> Iterator[socket.socket]:
-    """Yield a socket for a connection that the SDK has attached to a command or a container, and close that afterwards."""
-    with contextlib.ExitStack() as cleanup:
-        sock = _find_socket(connection)
-        cleanup.callback(close_stream, connection)
+def open_stream(api: APIClient, attach: Callable[[], Any]) -> Iterator[socket.socket]:
+    """Yield a socket for the connection that `attach` gets from the SDK, and close that afterwards."""
+    with hold_connection(api, attach) as connection, contextlib.ExitStack() as cleanup:
+        sock = getattr(connection, "_sock", connection)
         cleanup.callback(_shut_down, sock)
         if api.base_url == NAMED_PIPE:
             sock = cleanup.enter_context(adapt_pipe(sock))
         yield sock
 
 
-def close_stream(connection: Any) -> None:
-    """Close a connection that the SDK has attached."""
-    if isinstance(connection, socket.SocketIO):  # the SDK's response flushes this later, and prints an error if it is closed
-        socket.close(_find_socket(connection).detach())
-    else:
-        connection.close()
+@contextlib.contextmanager
+def hold_connection(api: APIClient, attach: Callable[[], Any]) -> Iterator[Any]:
+    """Yield the connection that `attach` gets from the SDK. Close it afterwards, and also its HTTP response.
+
+    The two refer to each other. If the garbage collector closes the connection first, the response prints a traceback.
+    """
+    if _note_upgrade not in api.hooks["response"]:
+        api.hooks["response"].append(_note_upgrade)
+    connection = attach()
+    with contextlib.closing(_last_upgrade.response.raw):
+        try:
+            yield connection
+        finally:
+            if not isinstance(connection, socket.SocketIO):  # that is the response's own stream
+                connection.close()
 
 
-def _find_socket(connection: Any) -> Any:
-    return getattr(connection, "_sock", connection)
+def _note_upgrade(response: Response, **_: object) -> None:
+    if "Upgrade" in response.request.headers:
+        _last_upgrade.response = response
 
 
 def _shut_down(sock: socket.socket) -> None:

@@ -8,6 +8,7 @@ import sys
 import threading
 from types import SimpleNamespace
 
+import docker
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -16,7 +17,7 @@ from node_runtime.protocol.config import Address
 from node_runtime.supervisor.port import MAX_CONNECTIONS, OperatorPort
 from tests.support.ports import free_port
 from tests.support.waiting import LIMIT
-from votesync_cli.cluster.engines.docker.exec_stream import ExecFrames, adapt_pipe
+from votesync_cli.cluster.engines.docker.exec_stream import ExecFrames, adapt_pipe, start_exec
 from votesync_cli.cluster.engines.docker.tunnel import PROGRAM
 from votesync_cli.cluster.engines.swarm.connection import connect_supervisor
 from votesync_cli.cluster.engines.tunnels import start_tunnel
@@ -29,6 +30,26 @@ def test_the_output_of_docker_exec_is_the_same_wherever_the_reads_end(frames, si
     decoder = ExecFrames()
     output = b"".join(decoder.decode(data[start : start + size]) for start in range(0, len(data), size))
     assert output == b"".join(payload for stream, payload in frames if stream == 1)
+
+
+def test_the_response_of_an_attached_stream_is_not_left_to_the_garbage_collector():
+    def answer_and_hold(server):
+        with server.accept()[0] as engine:
+            engine.recv(65536)
+            engine.sendall(b"HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n\r\n")
+            while engine.recv(65536):
+                pass
+
+    responses = []
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        threading.Thread(target=answer_and_hold, args=[server], daemon=True).start()
+        with docker.APIClient(f"tcp://127.0.0.1:{server.getsockname()[1]}", version="1.41") as api:
+            api.trust_env = False
+            api.hooks["response"].append(lambda response, **_: responses.append(response))
+            with start_exec(api, "command") as sock:
+                assert not responses[0].raw.closed
+            assert responses[0].raw.closed
+            assert sock.fileno() == -1
 
 
 def open_tunnel(far):
