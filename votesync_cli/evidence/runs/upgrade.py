@@ -79,7 +79,7 @@ _CODES_OF_QUESTION = {
 
 def _mark_rows_of_grade(record: Record, _run: Path) -> None:
     """Before 0.7.0, the rows of `grade` had no `found_by`. Only they repeat the counterexample as their detail."""
-    for row in _list_rows(record, "verify"):
+    for row in list_rows(record, "verify"):
         match row:
             case {"status": "FAIL", "detail": detail, "counterexample": {"what": what, "places": []}} if detail == what:
                 row.setdefault("found_by", "grade")
@@ -109,7 +109,7 @@ def _convert_result(record: Record, _run: Path) -> None:
         chaos = _find_totals(record, "chaos")
         seen += _list_observations(chaos)
         record["observed_at"] = chaos.get("facts", {}).get("chaos", {}).get("ended_at", 0)
-    broken = [str(row["rule"]) for row in _list_rows(record, "verify") if row.get("status") == "FAIL"]
+    broken = [str(row["rule"]) for row in list_rows(record, "verify") if row.get("status") == "FAIL"]
     found = [*seen, *(Finding.of_broken_rule(rule, f"the file violates {rule}") for rule in broken)]
     found += map(_convert_answer, read_answers(old.get("answers", ())))
     has_passed = totals["verdict"] == "PASS" and old.get("word", old.get("outcome", "PASS")) in _PASSES
@@ -127,9 +127,9 @@ def _collect_facts(record: Record, run: Path) -> None:
     if record.get("format", 2) != 2:
         return
     conclusion = record.get("conclusion") or {}
-    size = next((row["size"] for row in _list_rows(record, "verify") if "size" in row), 0)
+    size = next((row["size"] for row in list_rows(record, "verify") if "size" in row), 0)
     end = {"size": size, "digest": Start.at(run / "output.txt", size).digest}
-    failed = (row for row in _list_rows(record, "verify") if row.get("status") == "FAIL" and "rule" in row)
+    failed = (row for row in list_rows(record, "verify") if row.get("status") == "FAIL" and "rule" in row)
     facts = record["facts"] = {"broken_rules": [{"row": row, "sha256": record.get("sha256", "")} for row in failed]}
     error_times = {node["name"]: 1.0 for node in conclusion.get("idle_nodes", ()) if node.get("error_lines")}
     if error_times or record.get("expected_messages"):
@@ -169,13 +169,14 @@ def _convert_answer(answer: Answer) -> Finding:
     return Finding(answer.question, codes[answer.answer], answer.evidence)
 
 
-def _list_rows(record: Record, command: str) -> list[Record]:
-    rows = record.get(command)
+def list_rows(record: Record, key: str) -> list[Record]:
+    """Return the objects in a list of a record, which may be damaged."""
+    rows = record.get(key)
     return [row for row in rows if isinstance(row, dict)] if isinstance(rows, list) else []
 
 
 def _find_totals(record: Record, command: str) -> Record:
-    return next((row for row in reversed(_list_rows(record, command)) if "verdict" in row), {})
+    return next((row for row in reversed(list_rows(record, command)) if "verdict" in row), {})
 
 
 # The steps for each file. A step sees the results of those before it, so a new one goes to the end.

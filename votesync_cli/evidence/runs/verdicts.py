@@ -14,7 +14,7 @@ from votesync_cli.cluster.project.path_text import remove_directories
 from votesync_cli.cluster.project.project_files import hold_lock, write_file
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.starts import Start
-from votesync_cli.evidence.runs.upgrade import upgrade_record
+from votesync_cli.evidence.runs.upgrade import list_rows, upgrade_record
 from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.support.jsonlines import pick_attributes
 from votesync_cli.verify.decision import Conclusion, read_conclusion
@@ -127,13 +127,9 @@ def read_verdict(directory: Path) -> RunVerdict:
     data = upgrade_record(store.VERDICT, store.read_json(directory / store.VERDICT), directory)
     by, at, stamp, sha256 = (str(data.get(key) or "") for key in ("by", "at", "stamp", "sha256"))
     facts, conclusion = (value if isinstance(value, dict) else {} for value in (data.get("facts"), data.get("conclusion")))
-    rows_by_kind = {kind: _select_rows(rows) for kind, rows in facts.items()}
-    verify, chaos = (_select_rows(data.get(key)) for key in ("verify", "chaos"))
+    rows_by_kind = {kind: list_rows(facts, kind) for kind in facts}
+    verify, chaos = (list_rows(data, key) for key in ("verify", "chaos"))
     return RunVerdict(rows_by_kind, read_conclusion(conclusion), by, at, stamp, verify, chaos, sha256)
-
-
-def _select_rows(value: object) -> list[Row]:
-    return [row for row in value if isinstance(row, dict)] if isinstance(value, list) else []
 
 
 def update_verdict(directory: Path, change: Callable[[RunVerdict], RunVerdict], private: Iterable[Path] = ()) -> None:
