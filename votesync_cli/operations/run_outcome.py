@@ -49,6 +49,8 @@ from votesync_cli.verify.result.stored_facts import STILL_WRITING, ChaosFacts, S
 from votesync_cli.verify.verdict import CheckedFile, Report, Status, Verdict
 
 _MOMENTARY = (Code.CANNOT_WRITE, Code.STILL_RUNNING, Code.UNANSWERED, Code.STALE_COPY)  # they can end without a trace
+# After any other reason, the hints on why nothing is written would be a false lead.
+PAUSE_REASONS = (Code.HANG, Code.POSSIBLE_HANG, Code.DONE_OR_HANGS, Code.MISSING_MESSAGES, Code.STOPPED, Code.OLD_CODE)
 _OPEN_ROUND = Verdict("complete", Status.NOT_CHECKED, "", "a run that has ended its last round")
 
 
@@ -205,12 +207,13 @@ def _add_remarks(report: Report, checked: CheckedRun, facts: RunFacts, pause: Pa
     remarks += describe_lost_beginning(run_evidence)
     if run_evidence.project and report.is_empty and report.conclusion.reason is not Code.EMPTY_FILE:  # its step says this too
         remarks += filter(None, [describe_other_files(run_evidence.project)])
+    if report.conclusion.reason in PAUSE_REASONS:
+        remarks += explain_pause(pause)
     if evidence.may_be_custom and report.conclusion.result is not Result.FAIL:  # such nodes may leave a round open for now
         report = replace(report, verdicts=tuple(_OPEN_ROUND if each.is_open_round else each for each in report.verdicts))
     return replace(
         report,
         run_remarks=tuple(remarks),
-        pause_remarks=tuple(explain_pause(pause)),
         failed_clients=sum(each.role == "client" and has_crashed(each) for each in run_evidence.services),
         caveat=describe_caveat(report, run_evidence, can_advise=request.can_advise),
         may_be_stale=facts.may_be_stale,

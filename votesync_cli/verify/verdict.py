@@ -19,8 +19,6 @@ MAX_SHOWN = 3  # causes, and repairs
 MAX_NAMED_RULES = 3  # if more rules have no evidence, they are counted instead of named
 _COLUMNS = ("rule", "verdict", "detail")
 _DETAIL_WIDTH = 52  # what the other columns leave of 80
-# After any other reason, the hints on why nothing is written would be a false lead.
-_PAUSES = (Code.HANG, Code.POSSIBLE_HANG, Code.DONE_OR_HANGS, Code.MISSING_MESSAGES, Code.STOPPED, Code.OLD_CODE)
 
 
 class Status(StrEnum):
@@ -296,8 +294,7 @@ class Report(CheckedFile):
         rounds: How many rounds they hold.
         verdicts: The verdict on each rule.
         conclusion: The result, its reason, the five answers and the next step.
-        run_remarks: What is shown about unanswered messages, and about services that have ended.
-        pause_remarks: What is shown about why the user's nodes write nothing.
+        run_remarks: What is shown about unanswered messages, about services that have ended, and about why nothing is written.
         failed_clients: How many clients have crashed.
         caveat: A sentence, if votesync's own nodes have written none of the file since they were started.
         older_lines: A sentence, if a part of the file is from an earlier start of the user's nodes, or may be.
@@ -308,7 +305,6 @@ class Report(CheckedFile):
 
     conclusion: Conclusion
     run_remarks: tuple[PagePart, ...] = ()
-    pause_remarks: tuple[PagePart, ...] = ()
     failed_clients: int = 0
     caveat: str = ""
     older_lines: str = ""
@@ -334,7 +330,7 @@ class Report(CheckedFile):
     @property
     def stall(self) -> tuple[str, ...]:
         """The sentences about how the services and their messages stand."""
-        return tuple(part for part in (*self.run_remarks, *_select_pause(self)) if isinstance(part, str))
+        return tuple(part for part in self.run_remarks if isinstance(part, str))
 
     @property
     def details(self) -> tuple[PagePart, ...]:
@@ -487,21 +483,16 @@ def _describe_users_run(report: Report) -> Iterator[PagePart]:
     yield from details
     if details and details[-1]:
         yield ""
-    yield from show_answers(report, with_nodes=all(isinstance(part, str) for part in _select_pause(report)))
-
-
-def _select_pause(report: Report) -> tuple[PagePart, ...]:
-    return report.pause_remarks if report.conclusion.reason in _PAUSES else ()
+    yield from show_answers(report, with_nodes=not any(isinstance(part, Table) for part in report.run_remarks))
 
 
 def _describe_findings(report: Report) -> Iterator[PagePart]:
     """Yield the repairs, the remarks and the lines of the findings. A printed line is shown once."""
     yield from _describe_repairs(report)
     yield from report.remarks
-    parts = (*report.run_remarks, *_select_pause(report))
-    yield from (part for part in parts if not isinstance(part, Quote))
+    yield from (part for part in report.run_remarks if not isinstance(part, Quote))
     printed: list[tuple[str, str]] = []
-    for quote in (part for part in parts if isinstance(part, Quote)):
+    for quote in (part for part in report.run_remarks if isinstance(part, Quote)):
         printed += [line for line in quote.lines if line not in printed]
     if printed:
         yield Quote(tuple(printed))

@@ -26,6 +26,7 @@ from tests.support.run_reports import (
 )
 from tests.support.verify_builders import add_result
 from votesync_cli.chaos.shortage import find_missing_load
+from votesync_cli.operations.run_outcome import PAUSE_REASONS
 from votesync_cli.result import FileContent, Table
 from votesync_cli.verify.finding import Code, Step, on_writers
 from votesync_cli.verify.next_step import format_next_step
@@ -361,9 +362,8 @@ def list_parts(verdict, state, is_built_in, *, has_failed_start=False, **fields)
     untested = {"has_failed_start": has_failed_start, "untested_code": "It failed." if has_failed_start else ""}
     conclusion = judge_run(make_facts(checked, state, may_be_custom=not is_built_in, **untested), dict.fromkeys(Step, "<step>"))
     services = Table(("service",), (("<services>",),))
-    report = replace(
-        Report.of(checked, conclusion), may_be_custom=not is_built_in, pause_remarks=(services,), caveat="<caveat>"
-    )
+    remarks = (services,) if conclusion.reason in PAUSE_REASONS else ()
+    report = replace(Report.of(checked, conclusion), may_be_custom=not is_built_in, run_remarks=remarks, caveat="<caveat>")
     *details, result, step = report.page
     assert result == report.conclusion.sentence
     page = repr([*details, step]).replace("'rule'", "<rules>").replace("'question'", "<answers>").replace("Sort.", "<cause>")
