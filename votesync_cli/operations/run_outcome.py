@@ -87,7 +87,7 @@ def conclude_run(
     if facts.chaos and facts.chaos.controls_clients:  # it has started them again, so the number says nothing about this file
         state = replace(state, expected=0)
     new = seen._replace(file_state=state).list_new_facts(stored)
-    broken_rules = list_new_broken_rules(file.failed, stored.broken_rules, sha256)
+    broken_rules = list_new_broken_rules(file.failed, stored.broken_rules, sha256, run_evidence.node_kind)
     new = replace(new, tests=tests[len(stored.tests) :], broken_rules=broken_rules)
     if not request.is_read_only:
         _save_result(run_evidence, report, new, sha256)

@@ -15,6 +15,7 @@ import msgspec
 
 from votesync_cli.cluster.deploy.failures import has_ended, has_finished
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
+from votesync_cli.cluster.project.node_kinds import NodeKind
 from votesync_cli.cluster.project.recovery import read_restored_size, recovery_notes
 from votesync_cli.cluster.project.services import JOURNAL_DIR
 from votesync_cli.errors import VotesyncError
@@ -127,7 +128,7 @@ def recall_broken_rules(
     for fact in stored:
         verdict = _parse_failure(fact.row)
         status = statuses.get(verdict.rule)
-        is_lasting = not run_evidence.node_kind.is_built_in and verdict.rule not in _RULES_OF_THE_MOMENT
+        is_lasting = _is_lasting(verdict.rule, run_evidence.node_kind)
         may_apply = fact.sha256 in ("", sha256) or verdict.rule == "one-writer" or not report.verdicts
         if status is not Status.FAIL and (
             verdict.found_by == "grade" or is_lasting or (may_apply and status is not Status.PASS)
@@ -138,10 +139,16 @@ def recall_broken_rules(
     return replace(report, verdicts=tuple(verdicts.values()), diagnoses=diagnoses)
 
 
-def list_new_broken_rules(failed: Sequence[Verdict], stored: Sequence[BrokenRule], sha256: str) -> tuple[BrokenRule, ...]:
-    """Return the facts for these failures, unless the run knows already that the same bytes break that rule."""
-    known = [fact.row.get("rule") for fact in stored if fact.sha256 == sha256]
+def list_new_broken_rules(
+    failed: Sequence[Verdict], stored: Sequence[BrokenRule], sha256: str, kind: NodeKind
+) -> tuple[BrokenRule, ...]:
+    """Return the facts for these failures, unless the run knows already that the rule is broken for good, or by these bytes."""
+    known = [fact.row.get("rule") for fact in stored if fact.sha256 == sha256 or _is_lasting(fact.row.get("rule"), kind)]
     return tuple(BrokenRule(each.to_json(), sha256) for each in failed if each.rule not in known and not each.is_open_round)
+
+
+def _is_lasting(rule: object, kind: NodeKind) -> bool:
+    return not kind.is_built_in and rule not in _RULES_OF_THE_MOMENT
 
 
 def _parse_failure(row: Mapping[str, Any]) -> Verdict:

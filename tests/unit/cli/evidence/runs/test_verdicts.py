@@ -66,16 +66,21 @@ def test_a_report_gets_the_stored_failures_with_their_causes():
     assert [each.cause for each in report.diagnoses] == ["edit", "no-loss"]
 
 
-def test_a_broken_rule_is_stored_once_for_the_same_bytes_whatever_its_words():
-    stored = list_new_broken_rules([Verdict("order", Status.FAIL, "", counterexample=Counterexample("3 is late"))], (), "a")
+@pytest.mark.parametrize(
+    ("kind", "sha256"),
+    [pytest.param(BUILT_IN, "a", id="the same bytes"), pytest.param(USERS, "b", id="the user's nodes have written more")],
+)
+def test_a_broken_rule_is_stored_once_whatever_its_words(kind, sha256):
+    first = Verdict("order", Status.FAIL, "", counterexample=Counterexample("3 is late"))
+    stored = list_new_broken_rules([first], (), "a", kind)
     reworded = Verdict("order", Status.FAIL, "", counterexample=Counterexample("line 3 is late"))
-    assert list_new_broken_rules([reworded], stored, "a") == ()
+    assert list_new_broken_rules([reworded], stored, sha256, kind) == ()
 
 
 def test_a_loss_that_was_found_again_in_the_grown_file_stays_without_its_evidence():
     failed = [Verdict("no-loss", Status.FAIL, "", counterexample=Counterexample("message 3 is missing"))]
-    stored = list_new_broken_rules(failed, (), "a")
-    stored += list_new_broken_rules(failed, stored, "b")
+    stored = list_new_broken_rules(failed, (), "a", BUILT_IN)
+    stored += list_new_broken_rules(failed, stored, "b", BUILT_IN)
     assert [each.rule for each in recall([Verdict("no-loss", Status.NOT_CHECKED, "")], stored, "b").failed] == ["no-loss"]
 
 
