@@ -160,7 +160,9 @@ class _ActionRun:
         if state in self._action.done:
             return _Outcome(before, has_changed=False)
         self._action.run(self._engine, self._project, name)
-        return _Outcome(observe_service(self._engine, self._project, name), has_changed=True)
+        # A stop that is recorded would pass for the cause of an end that came before it.
+        stays_down = self._action.stops and all(each in _DOWN for each in before.replica_states or [state])
+        return _Outcome(observe_service(self._engine, self._project, name), has_changed=not stays_down)
 
 
 def _report_outcomes(

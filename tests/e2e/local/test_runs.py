@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.waiting import until
+
 
 def verdict(cluster, *words):
     """Rule by rule, without where the file lay; how far journals know what is decided moves on by itself."""
@@ -84,3 +86,14 @@ def test_up_and_down_work_if_no_run_can_be_recorded(make_cluster):
     assert cluster.cli("down").stderr.count("note: the run is not recorded: ") == 1
     assert cluster.processes() == []
     assert Path(cluster.directory / ".votesync" / "runs").read_text() == "a file"
+
+
+def test_a_stop_does_not_excuse_the_node_that_something_else_has_killed(make_cluster):
+    cluster = make_cluster("killed", 3)
+    cluster.up("--clients", "0", "--insecure")
+    cluster.cli("send", "hello")
+    cluster.kill(0)
+    assert cluster.cli("stop", "0").stdout == "Already exited: node 0\n"
+    cluster.cli("start", "0")
+    until(lambda: cluster.has_caught_up(0), "node 0 has caught up")
+    assert json.loads(cluster.cli("verify", "--json", code=3).stdout.splitlines()[-1])["reason"] == "killed"
