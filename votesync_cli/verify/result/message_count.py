@@ -29,7 +29,7 @@ def count_added(facts: RunFacts) -> Count:
     unit = "line" if file.unread_lines else "message"
     words = plural(added, f"new {unit}") if facts.earlier_count else file.content
     if not file.has_own_format:
-        return Count(added, words)
+        return Count(added, words, is_exact=bool(added) or not facts.state.lacks_clients)
     if turns.seen and (turns.is_rewritten or file.is_binary or added <= 1 < turns.seen):
         return Count(turns.seen, f"the file in {plural(turns.seen, 'turn')}", turns.is_complete)
     is_appended = bool(turns.seen or facts.is_appended) and not file.is_binary
@@ -58,6 +58,8 @@ def check_count(facts: RunFacts, *, has_ended: bool) -> Findings:
     if has_all_messages(facts):
         if not (facts.chaos and facts.chaos.controls_clients):  # which has started them again
             yield on_messages(Code.EXTRA_MESSAGES, text)
+    elif not (count.is_exact or facts.file.has_own_format):
+        yield on_messages(Code.EMPTY_FILE, f"{text}, but no client is known to have run")
     elif not count.is_exact:
         doubt = "they may have had more turns" if count.number < facts.expected_messages else "a turn may write several lines"
         yield on_messages(Code.NO_EVIDENCE, f"{text}, but {doubt}", advice=_COUNT_TURNS)

@@ -1,6 +1,7 @@
 """`verify`, `report` and `who` on a run that hangs, and on a project that was started over."""
 
 import json
+import os
 import time
 
 import pytest
@@ -137,3 +138,16 @@ def test_the_last_run_is_read_without_an_engine(removed, monkeypatch):
 
     monkeypatch.setattr(selection, "select", refuse)
     assert "the old run" in removed.run("tail", "--no-follow")
+
+
+@pytest.mark.parametrize(
+    ("rounds", "code", "reason"),
+    [pytest.param(0, 3, "empty-file", id="nothing is written"), pytest.param(1, 1, "missing-messages", id="a round is")],
+)
+def test_without_known_clients_only_a_file_that_has_grown_is_too_short(nodes, rounds, code, reason):
+    nodes.change_all(started_at=time.time() - 1000)
+    nodes.project.shared_dir.mkdir()
+    nodes.project.output.write_bytes(file_of(ROUNDS[:rounds]))
+    os.utime(nodes.project.output, (time.time() - 100,) * 2)
+    done = votesync(nodes.project.directory, "verify", "--messages", "6", "--json", code=code)
+    assert json.loads(done.stdout.splitlines()[-1])["reason"] == reason
