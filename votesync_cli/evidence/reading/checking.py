@@ -15,9 +15,8 @@ import msgspec
 
 from votesync_cli.cluster.deploy.failures import has_ended, has_finished
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
-from votesync_cli.cluster.project.node_kinds import NodeKind
 from votesync_cli.cluster.project.recovery import read_restored_size, recovery_notes
-from votesync_cli.cluster.project.services import JOURNAL_DIR
+from votesync_cli.cluster.project.services import JOURNAL_DIR, NodeKind
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.earlier_runs import read_vote_logs
 from votesync_cli.evidence.reading.earlier_starts import find_last_start
