@@ -150,7 +150,8 @@ def test_the_pages_show_the_stored_results():
 
 
 def test_all_published_results_are_from_one_commit_and_machine():
-    separate = {"backup", "commands", "docker-up", "docker-fresh"}  # each is compared with no other, and names its own setup
+    # Each of these is compared with no other, and names its own setup.
+    separate = {"backup", "commands", "docker-up", "docker-fresh", "docker-sizes"}
     names = RUNS.keys() - separate
     assert len({tables.describe_setup(store.load(name)) for name in names}) == 1, "make bench, and make bench BENCH=docker"
 
