@@ -175,7 +175,7 @@ def _report_outcomes(
     for service, has_changed in done:
         name = service.service
         if has_changed:
-            recorder.record_manual_action(project, command, name)
+            recorder.record_manual_action(project, command, name, service.started_at)
         facts = {"project": project.name, "service": name, "role": service.role, "id": service.id, "state": service.state}
         title = project.find_service(name).display_name
         if name in typed and title != name:

@@ -88,6 +88,17 @@ def test_up_and_down_work_if_no_run_can_be_recorded(make_cluster):
     assert Path(cluster.directory / ".votesync" / "runs").read_text() == "a file"
 
 
+def test_a_kill_excuses_only_the_process_that_it_has_ended(make_cluster):
+    cluster = make_cluster("twice", 3)
+    cluster.up("--clients", "0", "--insecure")
+    cluster.cli("send", "hello")
+    cluster.cli("kill", "0")
+    cluster.revive(0)  # as `docker start` does, which leaves no record
+    cluster.kill(0)
+    until(lambda: cluster.has_caught_up(1) and cluster.has_caught_up(2), "the others have a leader")
+    assert json.loads(cluster.cli("verify", "--json", code=3).stdout.splitlines()[-1])["reason"] == "killed"
+
+
 def test_a_stop_does_not_excuse_the_node_that_something_else_has_killed(make_cluster):
     cluster = make_cluster("killed", 3)
     cluster.up("--clients", "0", "--insecure")

@@ -172,7 +172,8 @@ def _is_intended(run_evidence: RunEvidence, faults: _Faults, service: ServiceSta
     actions = [row for row in faults.manual if row.get("what") in names]
     before = [row for row in actions if row["ts"] <= seen_at]
     nearest = [*before[-1:], *actions[len(before) :][:1]]
-    return any(row.get("verb") in ("kill", "stop") for row in nearest) or faults.is_under_chaos(seen_at)
+    own = [row for row in nearest if row.get("started_at") in (None, service.started_at)]  # not every row names the process
+    return any(row.get("verb") in ("kill", "stop") for row in own) or faults.is_under_chaos(seen_at)
 
 
 def _is_stopped(service: ServiceState) -> bool:

@@ -235,11 +235,13 @@ def record_chaos(project: ComposeProject, record: Path) -> None:
             store.write_run(replace(run, chaos=(*run.chaos, record.name)))
 
 
-def record_manual_action(project: ComposeProject, command: str, target: str) -> None:
-    """Add a manual fault or repair to the open run."""
+def record_manual_action(project: ComposeProject, command: str, target: str, started_at: float | None = None) -> None:
+    """Add a manual fault or repair to the open run. `started_at` tells the target's process from its earlier and later ones."""
     if run := store.current_run(project):
         name = project.to_evidence_name(target)
         row = {"ts": round(time.time(), 3), "mono": now_mono(), "verb": command, "what": name, "boot": boot_id()}
+        if started_at:
+            row["started_at"] = started_at
         path = run.path / store.MANUAL_ACTIONS
         with store.warn_on_failure("this is not recorded"):
             project_files.separate_file(path)
