@@ -1,6 +1,8 @@
 """The cluster's data is listed in the ignore file of each build context that contains it."""
 
 import json
+import os
+import sys
 
 import pytest
 
@@ -51,6 +53,12 @@ def test_a_context_without_the_data_gets_no_file(tmp_path, app):
 def test_a_dockerfile_that_is_written_later_does_not_get_the_keys(tmp_path):
     votesync(tmp_path, "-p", "lab", "generate", "--nodes", "1", "--clients", "0")
     assert read_lines(tmp_path / ".dockerignore") == [*DATA, f"**/lab-{STAMP}.tar.gz"]
+
+
+@pytest.mark.skipif(sys.platform == "win32" or os.geteuid() == 0, reason="root may write any file")
+def test_a_read_only_file_is_no_reason_to_refuse_a_project_without_a_dockerfile(tmp_path):
+    (tmp_path / ".dockerignore").touch(0o444)
+    assert ".dockerignore" not in votesync(tmp_path, "generate", "--nodes", "1", "--clients", "0").stderr
 
 
 def test_the_file_of_a_standalone_project_needs_no_line(tmp_path):
