@@ -94,7 +94,8 @@ def chaos(
         if error.test is None:
             return verify_run(global_options, read_project(global_options))
         finding = error.test.blame(on_run(Code.CRASH, "a node crashed while the project was started"))
-        again = format_command_line(f"chaos {settings.format_options()}{' --fresh' if fresh else ''}")
+        option = " --fresh" if fresh and not error.test.may_need_content else ""
+        again = format_command_line(f"chaos {settings.format_options()}{option}")
         conclusion = decide([finding], [Question.RUNS], {finding.code.step: format_next_step("Then test again:", again)})
         return CommandResult(conclusion.page, [conclusion.to_json()], conclusion.result.exit_code)
 

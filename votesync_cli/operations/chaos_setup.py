@@ -158,7 +158,7 @@ def _start_first(
         with contextlib.ExitStack() as on_failure:
             if not settings.fresh:
                 on_failure.callback(_kill_between_turns, run)
-            with _excuse_failed_start(run), run.watch_start(creates_file=settings.fresh):
+            with _excuse_failed_start(run), run.watch_start(is_fresh=settings.fresh):
                 cleanup.callback(run.cancel)
                 yield
             if not settings.fresh:  # no rollback follows from here on

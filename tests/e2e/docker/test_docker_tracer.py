@@ -384,6 +384,21 @@ def test_a_node_that_fails_because_it_is_traced_is_not_blamed(make_project):
     assert "tried to use ptrace" in result["sentence"]
 
 
+@pytest.mark.parametrize(
+    ("program", "code", "reasons"),
+    [
+        pytest.param(BANK, 3, {"side-effect"}, id="it needs a balance"),
+        pytest.param("raise KeyError", 1, {"crash", "failed-start"}, id="it never reads the file"),
+    ],
+)
+def test_a_crash_after_fresh_is_excused_only_if_a_node_has_read_the_empty_file(make_project, program, code, reasons):
+    directory = make_project(program, STYLE="correct")
+    done = votesync(directory, "chaos", "--kinds", "slow", "--fresh", "--json", code=code, quotes_errors=True)
+    result = json.loads(done.stdout.splitlines()[-1])
+    assert result["reason"] in reasons
+    assert code == 1 or "--fresh" not in result["next_step"]
+
+
 def test_two_traced_writers_fail_and_no_line_calls_that_unchecked(make_project):
     program = (ROOT / "tests/support/rewriting_node.py").read_text("utf-8")
     directory = make_project(program, STYLE="no lock", FILE="value", PORTS="")

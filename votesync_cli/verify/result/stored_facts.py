@@ -77,6 +77,7 @@ class ChaosFacts:
     delays_writes: bool = False
     is_cut_short: bool = False  # it has ended at two writers
     crash_excuse: str = ""  # a clause, if the test itself may have caused a crash
+    may_need_content: bool = False  # the nodes have only read the empty file of --fresh, so the next test has to leave that out
     turns: TurnCount = TurnCount()
     tested_writes: int = 0
     writes_by_node: Mapping[str, int] = field(default_factory=dict)  # by service; the writes that were seen
