@@ -58,7 +58,7 @@ def check_count(facts: RunFacts, *, has_ended: bool) -> Findings:
     if has_all_messages(facts):
         if not (facts.chaos and facts.chaos.controls_clients):  # which has started them again
             yield on_messages(Code.EXTRA_MESSAGES, text)
-    elif not (count.is_exact or facts.file.has_own_format):
+    elif not (count.is_exact or facts.file.has_own_format):  # nothing was added, and the run `lacks_clients`
         yield on_messages(Code.EMPTY_FILE, f"{text}, but no client is known to have run")
     elif not count.is_exact:
         doubt = "they may have had more turns" if count.number < facts.expected_messages else "a turn may write several lines"
