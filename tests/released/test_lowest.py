@@ -16,7 +16,7 @@ ROOT = HERE.parent.parent
 def test_the_lowest_versions_of_all_dependencies(tmp_path):
     """The command line, `top` and a real cluster, in an environment of their own."""
     needed = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]["dependencies"]
-    lowest = [re.sub(r">=([\d.]+).*", r"==\1", requirement) for requirement in needed]
+    lowest = [re.sub(r">=([\d.]+)[^;]*", r"==\1", requirement) for requirement in needed]
     tools = re.findall(r"^(?:pytest|hypothesis)==.*", (ROOT / "requirements-dev.txt").read_text(encoding="utf-8"), re.MULTILINE)
     python = tmp_path / "venv" / "bin" / "python"
     subprocess.run([sys.executable, "-m", "venv", tmp_path / "venv"], check=True)
