@@ -18,7 +18,7 @@ from votesync_cli.cluster.project.path_text import remove_directories
 from votesync_cli.evidence.reading.checking import CheckedRun
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS
 from votesync_cli.evidence.reading.finders import find_project_evidence
-from votesync_cli.evidence.reading.service_findings import is_crash
+from votesync_cli.evidence.reading.service_findings import is_crash, is_killed
 from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs.file_copies import delay_writers
 from votesync_cli.evidence.runs.starts import Start
@@ -101,7 +101,8 @@ def _wait_for_nodes(
         if keeps_nodes:
             run.print_step(f"The clients are stopped, the nodes keep running. {format_command('up')} restarts the clients.")
     show_status_line("")
-    failures = [] if run.start_errors else undrained  # a cluster with nodes missing cannot be expected to drain
+    is_node_missing = run.start_errors or run.unexpected_exits  # then the cluster cannot be expected to drain
+    failures = [] if is_node_missing else undrained
     return "stalled" if undrained and ending != "crashed" else ending, failures
 
 
@@ -119,8 +120,10 @@ def _gather_facts(
         minimum = 1 if seen.delays_writes else MIN_MESSAGES
         doubts += find_inconclusive_reasons(run.outcomes, counts, len(project.repeatable_clients), unchecked, obstacle, minimum)
     crashed = {each.service for each in run_evidence.services if is_crash(each, project.node_kind)}  # every check finds those
+    killed = {each.service for each in run_evidence.services if is_killed(each, project.node_kind)}
+    exits = {name: text for name, text in run.unexpected_exits.items() if name not in crashed}
     findings = (
-        *(seen.blame(on_run(Code.CRASH, text)) for name, text in run.unexpected_exits.items() if name not in crashed),
+        *(seen.blame(on_run(Code.KILLED if name in killed else Code.CRASH, text)) for name, text in exits.items()),
         *(seen.blame(on_run(Code.HANG, failure)) for failure in failures),
         *(on_run(Code.TOO_LITTLE_LOAD, doubt) for doubt in doubts),
         *run.list_findings(seen, file, evidence),

@@ -5,11 +5,13 @@ import json
 import re
 import sys
 from functools import partial
+from subprocess import PIPE
 
 import pytest
 
 from tests.support.cli import votesync
 from tests.support.terminal import Terminal
+from tests.support.waiting import until
 
 
 @pytest.mark.parametrize("seconds", [12, pytest.param(120, marks=pytest.mark.long)])
@@ -30,6 +32,18 @@ def test_a_run_passes_and_records_its_faults(make_cluster, seconds):
     assert len(report["stretches"]) == verdict["faults"]
     assert cluster.cli("fault", "list").stdout == "No active faults.\n"
     assert [cluster.seen(node.name).state for node in cluster.project.nodes] == ["running"] * 5
+
+
+def test_a_node_that_something_else_kills_during_the_test_is_a_doubt(make_cluster):
+    cluster = make_cluster("oom", 3)
+    cluster.up("--messages", "1000000", "--rate", "20", "--faults")
+    command = "chaos", "--kinds", "delay", "--for", "12s", "--drain", "5s", "--seed", "1", "--json"
+    with cluster.begin(*command, stdout=PIPE) as chaos:
+        until(lambda: list(cluster.directory.glob(".votesync/chaos/*/schedule.jsonl")), "the test has begun")
+        cluster.kill(0)
+        result = json.loads(chaos.communicate()[0].splitlines()[-1])
+    assert result["verdict"] == "INCONCLUSIVE"
+    assert "killed" in [finding["code"] for finding in result["findings"]]
 
 
 def test_a_terminal_shows_each_fault_once_and_what_it_did(make_cluster):
