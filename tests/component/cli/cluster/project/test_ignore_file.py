@@ -51,8 +51,8 @@ def test_a_context_without_the_data_gets_no_file(tmp_path, app):
 
 
 def test_a_dockerfile_that_is_written_later_does_not_get_the_keys(tmp_path):
-    votesync(tmp_path, "-p", "lab", "generate", "--nodes", "1", "--clients", "0")
-    assert read_lines(tmp_path / ".dockerignore") == [*DATA, f"**/lab-{STAMP}.tar.gz"]
+    votesync(tmp_path, "generate", "--nodes", "1", "--clients", "0")
+    assert read_lines(tmp_path / ".dockerignore") == [*DATA, f"**/*-{STAMP}.tar.gz"]
 
 
 @pytest.mark.skipif(sys.platform == "win32" or os.geteuid() == 0, reason="root may write any file")
