@@ -103,7 +103,7 @@ def list_test_steps(run: ChaosRun, facts: ChaosFacts, options: str, *, is_fresh:
     if any(run.plan[each.number - 1].kind in ("kill", "stop") for each in run.injected):
         text = f"The assignment may not require surviving a node's death. To test only slow nodes, use --kinds slow. {text}"
     may_need_content = facts.delays_writes and run.project.declared_file and not run.growth.count_messages()
-    keeps_file = facts.may_need_content if is_fresh else bool(may_need_content)
+    keeps_file = bool(facts.crash_remedy if is_fresh else may_need_content)
     repeat = _advise_test(text, options, keeps_file=keeps_file, is_down=is_down)
     steps = dict.fromkeys((*again, Step.REPAIR), repeat)
     look = format_command("tail --no-follow" if is_fresh or is_down or run.stops_clients(facts.ending) else "verify")

@@ -3,7 +3,7 @@
 import secrets
 import sys
 from collections.abc import Sequence
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from typing import Annotated
 
 import typer
@@ -93,8 +93,9 @@ def chaos(
         print_error(error)
         if error.test is None:
             return verify_run(global_options, read_project(global_options))
-        finding = error.test.blame(on_run(Code.CRASH, "a node crashed while the project was started"))
-        option = " --fresh" if fresh and not error.test.may_need_content else ""
+        test = replace(error.test, crash_remedy="")  # the rollback has put the old file back
+        finding = test.blame(on_run(Code.CRASH, "a node crashed while the project was started"))
+        option = " --fresh" if fresh and not error.test.crash_remedy else ""
         again = format_command_line(f"chaos {settings.format_options()}{option}")
         conclusion = decide([finding], [Question.RUNS], {finding.code.step: format_next_step("Then test again:", again)})
         return CommandResult(conclusion.page, [conclusion.to_json()], conclusion.result.exit_code)

@@ -152,13 +152,15 @@ def _start_first(
         engine = cleanup.enter_context(context.open_engine(options, project))
         run = _create_slow_run(engine, project, settings, starts_nodes=True)
         begun.append((run, evaluation.ClientTraffic.begin(project)))
+        run.old_file = old.old_file
         if old.old_file:
             cleanup.callback(_mention_old_content, run, old, settings)
         _print_plan(run, settings)
         with contextlib.ExitStack() as on_failure:
             if not settings.fresh:
                 on_failure.callback(_kill_between_turns, run)
-            with _excuse_failed_start(run), run.watch_start(is_fresh=settings.fresh):
+            creates_file = settings.fresh and not project.declared_file  # its nodes may tell a missing file from an empty one
+            with _excuse_failed_start(run), run.watch_start(creates_file=creates_file):
                 cleanup.callback(run.cancel)
                 yield
             if not settings.fresh:  # no rollback follows from here on

@@ -110,7 +110,8 @@ def decide(findings: Iterable[Finding], needs: Collection[Question], steps: Mapp
     result = {Reply.NO: Result.FAIL, Reply.YES: Result.PASS}.get(reason.reply, Result.INCONCLUSIVE)
     advice = dict.fromkeys(finding.advice for finding in deciding if finding.advice)
     lacks_only_count = result is Result.INCONCLUSIVE and not advice and steps.get(Step.COUNT)
-    step = " ".join(filter(None, [*advice, steps.get(Step.COUNT if lacks_only_count else reason.step)]))
+    separator = "\n" if any("\n" in each for each in advice) else " "  # a command needs its line to itself
+    step = separator.join(filter(None, [*advice, steps.get(Step.COUNT if lacks_only_count else reason.step)]))
     answers = [_choose_answer(question, found) for question in Question]
     clause = _join_texts(deciding)
     return Conclusion(result, reason, f"{result}: {clause}.", answers, found, step, clause=clause)

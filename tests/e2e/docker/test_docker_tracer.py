@@ -399,6 +399,34 @@ def test_a_crash_after_fresh_is_excused_only_if_a_node_has_read_the_empty_file(m
     assert code == 1 or "--fresh" not in result["next_step"]
 
 
+def test_the_next_step_after_a_late_crash_on_the_emptied_file_puts_it_back(make_project):
+    def let_nodes_begin():
+        until(lambda: list(directory.glob(".votesync/runs/*/run.json")), "the start is over")
+        (directory / "data/go").touch()
+
+    directory = make_project(
+        f"import os, time\nwhile not os.path.exists('/data/go'): time.sleep(0.01)\n{BANK}", STYLE="correct"
+    )
+    with ThreadPoolExecutor(1) as pool:
+        beginning = pool.submit(let_nodes_begin)
+        done = votesync(directory, "chaos", "--kinds", "slow", "--fresh", "--for", "600s", "--json", code=3, quotes_errors=True)
+    beginning.result()
+    step = json.loads(done.stdout.splitlines()[-1])["next_step"].splitlines()
+    assert step[0] == "To put the old value back, run:"
+    assert step[1].endswith("data/value.wal")
+    assert step[-1].startswith("  votesync chaos --kinds slow")
+    assert "--fresh" not in step[-1]
+
+
+def test_fresh_creates_no_declared_file_that_was_missing(make_project):
+    directory = make_project(
+        BANK.replace("early or balance.read_text()", "balance.read_text() if balance.exists() else 0"), STYLE=""
+    )
+    (directory / "data/value").unlink()
+    votesync(directory, "chaos", "--kinds", "slow", "--fresh", "--for", "600s")
+    assert (directory / "data/value").read_text("utf-8") == "100"
+
+
 def test_two_traced_writers_fail_and_no_line_calls_that_unchecked(make_project):
     program = (ROOT / "tests/support/rewriting_node.py").read_text("utf-8")
     directory = make_project(program, STYLE="no lock", FILE="value", PORTS="")

@@ -77,7 +77,7 @@ class ChaosFacts:
     delays_writes: bool = False
     is_cut_short: bool = False  # it has ended at two writers
     crash_excuse: str = ""  # a clause, if the test itself may have caused a crash
-    may_need_content: bool = False  # the nodes have only read the empty file of --fresh, so the next test has to leave that out
+    crash_remedy: str = ""  # how to put the old file back, if that excuse is that --fresh has emptied it
     turns: TurnCount = TurnCount()
     tested_writes: int = 0
     writes_by_node: Mapping[str, int] = field(default_factory=dict)  # by service; the writes that were seen
@@ -87,7 +87,7 @@ class ChaosFacts:
         """Return a proven failure of the program, which is only a doubt if this test may be its cause."""
         if self.crash_excuse and finding.code is Code.CRASH:
             text = f"{finding.text}. The test may have caused that: {self.crash_excuse}"
-            return replace(finding, code=Code.SIDE_EFFECT, text=text)
+            return replace(finding, code=Code.SIDE_EFFECT, text=text, advice=self.crash_remedy)
         if self.has_repeated_clients:
             return replace(
                 finding, code=Code.REPEATED_CLIENTS, text=f"{finding.text}. But {_REPEATED_CLIENTS}", advice=_KEEP_SENDING
