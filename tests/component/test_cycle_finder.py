@@ -51,3 +51,10 @@ def test_a_generator_that_holds_itself_is_found():
 def test_a_small_cycle_is_allowed():
     with forbid_cycles():
         leave_cycle("a name")
+
+
+def test_a_cycle_from_before_the_block_does_not_count_if_it_is_dropped_there():
+    holder = [[bytes(10_000)]]
+    holder[0].append(holder[0])
+    with forbid_cycles():
+        holder.clear()

@@ -24,10 +24,12 @@ def forbid_cycles(*foreign):
     """
     gc.collect()
     gc.disable()
+    older = gc.get_objects()  # kept alive, so that what an earlier test has left cannot turn into this block's garbage
     try:
         yield
         cycles = [line for line in find_cycles() if not any(f"cycle {cycle} holds" in line for cycle in foreign)]
     finally:
+        older.clear()
         gc.enable()
     assert not cycles, "\n".join(cycles)
 
