@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 
 SOCKET_NAME = "admin.sock"
+UNREACHABLE = "cannot reach a node"  # tells this client's own error from a node's refusal
 MAX_REPLY = 4 * 1024 * 1024
 _MAX_PATH_BYTES = 100  # bytes of a socket path that work on every system (macOS: 103, Linux: 107)
 _PRIME = 2**64 - 59  # the largest 64-bit prime
@@ -131,7 +132,7 @@ def main(argv: list[str]) -> int:
     try:
         reply = send_request(data_dir, request, timeout)
     except (OSError, ValueError) as error:
-        reply = {"ok": False, "error": f"cannot reach a node in {data_dir} ({error or type(error).__name__}). Is it running?"}
+        reply = {"ok": False, "error": f"{UNREACHABLE} in {data_dir} ({error or type(error).__name__}). Is it running?"}
     sys.stdout.write(json.dumps(reply, separators=(",", ":"), ensure_ascii=False) + "\n")
     return 0 if reply.get("ok") is True else 1
 

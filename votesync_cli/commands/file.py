@@ -18,7 +18,7 @@ from votesync_cli.cluster.engines.base import RemoteHosts
 from votesync_cli.cluster.engines.context import is_remote, open_engine, read_project
 from votesync_cli.cluster.engines.log_files import lines_from_chunks
 from votesync_cli.cluster.engines.node_status import look_at_nodes
-from votesync_cli.cluster.engines.polling import POLL_INTERVAL
+from votesync_cli.cluster.engines.polling import POLL_INTERVAL, poll_for
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import parse_point_in_time
 from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut, VotesyncError
@@ -188,8 +188,12 @@ def _read_project_file(global_options: GlobalOptions, project: ComposeProject, c
 def _require_healthy_node(global_options: GlobalOptions, project: ComposeProject) -> None:
     """Raise CommandFailed unless a node vouches for the file. Its lock cannot be seen from here on Docker Desktop."""
     with suppress_and_log(VotesyncError), open_engine(global_options, project) as engine:
-        if any(node.is_healthy for node in look_at_nodes(engine, project)):
-            return
+        for _ in poll_for(REPAIR_S):  # running nodes may be in an election
+            nodes = look_at_nodes(engine, project, REPAIR_S)
+            if any(node.is_healthy for node in nodes):
+                return
+            if not any(node.state == "running" for node in nodes):
+                break
     raise CommandFailed(FILE_IN_DOUBT, f"Run {format_command('up')}, and the nodes complete it.")
 
 

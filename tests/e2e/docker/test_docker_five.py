@@ -11,9 +11,11 @@ import time
 from functools import partial
 
 import pytest
+from docker.api.client import APIClient
 
 from tests.e2e.docker.docker_cluster import docker, find_installed_compose
 from tests.support.waiting import LIMIT, until
+from votesync_cli.cluster.engines.docker.contexts import find_endpoint
 from votesync_cli.cluster.engines.docker.execute import ask_directly, ask_through_exec
 from votesync_cli.errors import CommandFailed, TimedOut
 
@@ -123,13 +125,30 @@ def test_the_engine_runs_commands_with_separate_outputs(five, engine):
     assert (done.code, done.stdout, done.stderr) == (3, bytes(300_000), b"said\n")
 
 
+def ask_inside(cluster, name, request, timeout=LIMIT):
+    with APIClient(find_endpoint().address or None) as api:
+        return ask_through_exec(api, cluster.inspect(name)["Id"], name, request, timeout)
+
+
 def test_the_admin_socket_works_from_outside_and_inside(five, engine):
     name = "cluster_sync_4"
-    inside = ask_through_exec(lambda command: engine.run_command(five.project, name, command), name, {"op": "status"})
+    inside = ask_inside(five, name, {"op": "status"})
     direct = ask_directly(five.inspect(name)["State"]["Pid"], "/data", name, {"op": "status"}, 5.0)
     assert direct is not None, "on this machine's own kernel the socket can be reached"
     assert direct["node"] == inside["node"] == 3
     assert direct.keys() == inside.keys()
+
+
+def test_from_inside_a_refusal_is_an_answer_and_silence_is_an_error(five, engine):
+    """Otherwise `fault heal` would count a silent node as healed, and `start` as started."""
+    name = f"cluster_sync_{(five.leader() + 1) % 5 + 1}"
+    assert ask_inside(five, name, {"op": "unknown"})["ok"] is False
+    engine.run_command(five.project, name, ["sh", "-c", "kill -STOP -1"])
+    try:
+        with pytest.raises(CommandFailed, match=f"{name} does not respond: cannot reach a node .*timed out"):
+            ask_inside(five, name, {"op": "heal"}, timeout=0.1)
+    finally:
+        engine.run_command(five.project, name, ["sh", "-c", "kill -CONT -1"])
 
 
 def test_a_hanging_command_times_out(five, engine):
@@ -219,7 +238,7 @@ def test_compose_lists_what_votesync_started_and_finds_nothing_to_change(five):
 def test_a_second_up_finds_nothing_to_do_and_builds_nothing(five):
     five.cli("wait", "--timeout", "60")
     done = five.cli("up")
-    assert "Everything is up to date." in done.stdout
+    assert "Everything is up to date." in done.stdout, done.stderr
     assert "Building" not in done.stderr
 
 

@@ -79,6 +79,26 @@ with votesync.open() as log:
     cluster.cli("down")
 
 
+def test_the_time_that_python_needs_to_start_in_a_container_does_not_count_against_a_node(make_cluster, engine_on_a_port):
+    """As on Docker Desktop, each request starts Python in the container, and the nodes' locks cannot be seen."""
+    cluster = make_cluster("slowexec")
+    cluster.variables |= {"DOCKER_HOST": engine_on_a_port}
+    slow = cluster.directory / "slow"
+    slow.mkdir()
+    service = {"volumes": ["./slow:/slow:ro"], "environment": {"PYTHONPATH": "/slow"}}
+    (cluster.directory / "compose.override.yml").write_text(json.dumps({"services": {"cluster_sync_1": service}}), "utf-8")
+    cluster.cli(*UP, "--nodes", "1", "--clients", "0")
+    cluster.cli("send", "paid")
+    (mark,) = cluster.output.parent.glob("*/*/in-use-0")
+    mark.unlink()
+    mark.touch()
+    (slow / "sitecustomize.py").write_text("import sys, time\nif sys.orig_argv[-1][0] == '{': time.sleep(2.5)\n", "utf-8")
+    assert cluster.cli("file", "--messages").stdout == "paid\n"
+    assert "The cluster can write" in cluster.cli("status").stdout
+    cluster.cli("kill", "leader")
+    assert "votesync up" in cluster.cli("file", code=1).stderr
+
+
 def test_ctrl_c_during_up_does_not_cut_the_ssh_connection_that_undoes_it(make_cluster, ssh):
     cluster = make_cluster("sshint")
     cluster.variables |= ssh.environment

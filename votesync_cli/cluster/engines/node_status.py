@@ -143,10 +143,7 @@ def query_node_statuses(
     """
 
     def ask(name: str) -> StatusAnswer:
-        answer = (_ask_starting_node if are_starting else _ask_for_status)(engine, project, name, timeout)
-        if answer.status.get("ok") is False:  # from the command in its container, which could not reach the node
-            raise CommandFailed(f"{name} does not respond: {answer.status.get('error')}", f"See {format_command('ps')}.")
-        return answer
+        return (_ask_starting_node if are_starting else _ask_for_status)(engine, project, name, timeout)
 
     if not project.node_kind.is_built_in:  # the links would also answer for nodes that are down
         observed = observe_nodes(engine, project)

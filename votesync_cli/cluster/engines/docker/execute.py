@@ -7,7 +7,7 @@ milliseconds. Otherwise a command in the container sends it. That starts three p
 import json
 import socket
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from docker.api.client import APIClient
@@ -21,6 +21,8 @@ from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 from votesync_cli.output.advice import format_command
 from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.support.jsonlines import parse_json_object
+
+_START_SECONDS = 10.0  # for Python to start in a container of a busy machine
 
 
 def ask_directly(pid: int, data_dir: str, name: str, request: dict[str, object], timeout: float) -> dict[str, object] | None:
@@ -39,17 +41,22 @@ def ask_directly(pid: int, data_dir: str, name: str, request: dict[str, object],
         return None
 
 
-def ask_through_exec(run: Callable[[Sequence[str]], ExecResult], name: str, request: dict[str, object]) -> dict[str, object]:
-    """Send a request to a node through a command in its container, and return the answer.
+def ask_through_exec(
+    api: APIClient, container: str, name: str, request: dict[str, object], timeout: float
+) -> dict[str, object]:
+    """Send a request to a node through a command in its container. The command's start does not count towards `timeout`.
 
-    Raises: CommandFailed if the node does not answer, and whatever `run` raises.
+    Raises: CommandFailed if the node does not answer, and as `exec_in_container`.
     """
-    result = run(["python", "-m", "node_runtime", "ctl", json.dumps(request)])
-    if answer := parse_json_object(b"".join(result.stdout.splitlines()[-1:])):
+    command = ["python", "-m", "node_runtime", "ctl", "--timeout", str(timeout), json.dumps(request)]
+    result = exec_in_container(api, container, name, command, _START_SECONDS + timeout)
+    answer = parse_json_object(b"".join(result.stdout.splitlines()[-1:])) or {}
+    error = str(answer.get("error", ""))
+    if answer and not error.startswith(admin_client.UNREACHABLE):
         return answer
     output = (result.stderr or result.stdout).decode("utf-8", "replace")
-    reason = " ".join(output.split()[-40:]) or f"exit code {result.code}"
-    raise CommandFailed(f"{name} does not respond: {reason}.", f"See {format_command('ps')}.")
+    reason = (" ".join(output.split()[-40:]) or f"exit code {result.code}") + "."
+    raise CommandFailed(f"{name} does not respond: {error or reason}", f"See {format_command('ps')}.")
 
 
 def exec_in_container(api: APIClient, container: str, service: str, command: Sequence[str], timeout: float) -> ExecResult:
