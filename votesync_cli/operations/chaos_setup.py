@@ -152,6 +152,7 @@ def _start_first(
         engine = cleanup.enter_context(context.open_engine(options, project))
         run = _create_slow_run(engine, project, settings, starts_nodes=True)
         begun.append((run, evaluation.ClientTraffic.begin(project)))
+        run.is_emptied = settings.fresh and bool(project.declared_file) and project.output.exists()
         run.old_file = old.old_file
         if old.old_file:
             cleanup.callback(_mention_old_content, run, old, settings)

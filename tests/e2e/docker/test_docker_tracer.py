@@ -399,6 +399,30 @@ def test_a_crash_after_fresh_is_excused_only_if_a_node_has_read_the_empty_file(m
     assert code == 1 or "--fresh" not in result["next_step"]
 
 
+@pytest.mark.parametrize("content", ["100", ""], ids=["emptied now", "emptied before"])
+def test_one_node_that_has_read_the_empty_file_excuses_the_crash_of_its_peer(make_project, content):
+    """The peer never reads the file. It crashes because the reader has crashed."""
+    program = """
+import fcntl, os, time
+lock = open("/data/lock", "a")
+try:
+    os.mkdir("/data/first")
+except FileExistsError:
+    while not os.path.exists("/data/locked"): time.sleep(0.01)
+    fcntl.flock(lock, fcntl.LOCK_EX)
+    raise ConnectionError("the peer is gone")
+fcntl.flock(lock, fcntl.LOCK_EX)
+os.mkdir("/data/locked")
+int(open("/data/value").read())
+"""
+    directory = make_project(program)
+    (directory / "data/value").write_text(content, "utf-8")
+    done = votesync(directory, "chaos", "--kinds", "slow", "--fresh", "--json", code=3, quotes_errors=True)
+    result = json.loads(done.stdout.splitlines()[-1])
+    assert result["reason"] == "side-effect"
+    assert "--fresh" not in result["next_step"].splitlines()[-1]
+
+
 def test_the_next_step_after_a_late_crash_on_the_emptied_file_puts_it_back(make_project):
     def let_nodes_begin():
         until(lambda: list(directory.glob(".votesync/runs/*/run.json")), "the start is over")
