@@ -18,7 +18,7 @@ from votesync_cli.cluster.project.path_text import remove_directories
 from votesync_cli.evidence.reading.checking import CheckedRun
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS
 from votesync_cli.evidence.reading.finders import find_project_evidence
-from votesync_cli.evidence.reading.service_findings import is_crash, is_killed
+from votesync_cli.evidence.reading.service_findings import is_crash
 from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs.file_copies import delay_writers
 from votesync_cli.evidence.runs.starts import Start
@@ -120,10 +120,13 @@ def _gather_facts(
         minimum = 1 if seen.delays_writes else MIN_MESSAGES
         doubts += find_inconclusive_reasons(run.outcomes, counts, len(project.repeatable_clients), unchecked, obstacle, minimum)
     crashed = {each.service for each in run_evidence.services if is_crash(each, project.node_kind)}  # every check finds those
-    killed = {each.service for each in run_evidence.services if is_killed(each, project.node_kind)}
     exits = {name: text for name, text in run.unexpected_exits.items() if name not in crashed}
+    if project.node_kind.is_built_in:  # without a crash, a signal or the machine has ended them
+        doubts += [
+            exits.pop(each.service) for each in run_evidence.services if each.service in exits and each.state == "exited"
+        ]
     findings = (
-        *(seen.blame(on_run(Code.KILLED if name in killed else Code.CRASH, text)) for name, text in exits.items()),
+        *(seen.blame(on_run(Code.CRASH, text)) for text in exits.values()),
         *(seen.blame(on_run(Code.HANG, failure)) for failure in failures),
         *(on_run(Code.TOO_LITTLE_LOAD, doubt) for doubt in doubts),
         *run.list_findings(seen, file, evidence),

@@ -34,16 +34,18 @@ def test_a_run_passes_and_records_its_faults(make_cluster, seconds):
     assert [cluster.seen(node.name).state for node in cluster.project.nodes] == ["running"] * 5
 
 
-def test_a_node_that_something_else_kills_during_the_test_is_a_doubt(make_cluster):
+@pytest.mark.parametrize("action", ["kill", "stop"])
+def test_a_node_that_something_else_ends_during_the_test_is_a_doubt(make_cluster, action):
     cluster = make_cluster("oom", 3)
     cluster.up("--messages", "1000000", "--rate", "20", "--faults")
     command = "chaos", "--kinds", "delay", "--for", "12s", "--drain", "5s", "--seed", "1", "--json"
     with cluster.begin(*command, stdout=PIPE) as chaos:
         until(lambda: list(cluster.directory.glob(".votesync/chaos/*/schedule.jsonl")), "the test has begun")
-        cluster.kill(0)
+        getattr(cluster.engine, action)(cluster.project, "cluster_sync_1")
         result = json.loads(chaos.communicate()[0].splitlines()[-1])
     assert result["verdict"] == "INCONCLUSIVE"
-    assert "killed" in [finding["code"] for finding in result["findings"]]
+    assert any(finding["text"].startswith("cluster_sync_1 exited") for finding in result["findings"])
+    assert ("killed" in [finding["code"] for finding in result["findings"]]) is (action == "kill")
 
 
 def test_a_terminal_shows_each_fault_once_and_what_it_did(make_cluster):

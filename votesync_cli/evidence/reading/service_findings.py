@@ -39,11 +39,6 @@ def is_crash(service: ServiceState, node_kind: NodeKind) -> bool:
     return has_crashed(service)
 
 
-def is_killed(service: ServiceState, node_kind: NodeKind) -> bool:
-    """Return whether SIGKILL has ended a built-in node. It answers SIGTERM, so `docker stop` does not kill it."""
-    return service.role == "node" and node_kind.is_built_in and service.exit_code == _KILLED
-
-
 def check_services(failures: Iterable[SeenFailure], node_kind: NodeKind, tests: Sequence[ChaosFacts]) -> Findings:
     """Yield one finding for all services that have failed in the same way."""
     groups = defaultdict[tuple[Code, bool, int], list[Failure]](list)
@@ -70,8 +65,8 @@ def _classify(seen: SeenFailure, node_kind: NodeKind, *, follows_stop: bool) -> 
         return Code.CRASH if is_node or not follows_stop else None
     if is_node and service.restarts:  # the engine no longer has the exit code, and a crash in C prints nothing
         return Code.RESTART
-    if is_killed(service, node_kind) and not seen.is_intended:
-        return Code.KILLED
+    if is_node and node_kind.is_built_in and service.exit_code == _KILLED and not seen.is_intended:
+        return Code.KILLED  # it answers SIGTERM, so `docker stop` does not kill it
     return Code.TRACEBACK if error and error.is_unusual and not (follows_stop or has_crashed(service)) else None
 
 
