@@ -132,7 +132,7 @@ def main(argv: list[str]) -> int:
     try:
         reply = send_request(data_dir, request, timeout)
     except (OSError, ValueError) as error:
-        reply = {"ok": False, "error": f"{UNREACHABLE} in {data_dir} ({error or type(error).__name__}). Is it running?"}
+        reply = {"ok": False, "error": f"{UNREACHABLE} in {data_dir} ({str(error) or type(error).__name__}). Is it running?"}
     sys.stdout.write(json.dumps(reply, separators=(",", ":"), ensure_ascii=False) + "\n")
     return 0 if reply.get("ok") is True else 1
 

@@ -293,7 +293,7 @@ async def query_node(address: Address, request: bytes) -> dict[str, Any] | None:
             line = start if start.endswith(b"\n") else start + await reader.readline()
         reply = json.loads(line or b"null")
     except (OSError, TimeoutError, ValueError, RecursionError) as error:
-        return {"error": f"no answer to clients yet: {error or type(error).__name__}"}
+        return {"error": f"no answer to clients yet: {str(error) or type(error).__name__}"}
     if not isinstance(reply, dict):
         return {"error": "its reply to a client is not a JSON object"}
     return reply

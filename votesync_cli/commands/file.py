@@ -22,6 +22,7 @@ from votesync_cli.cluster.engines.polling import POLL_INTERVAL, poll_for
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.commands.options import parse_point_in_time
 from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut, VotesyncError
+from votesync_cli.evidence.cluster_advice import advise_on_cluster
 from votesync_cli.evidence.reading.missing_file import advise_on_missing_output
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.stale_copy import check_hosts_file
@@ -187,13 +188,18 @@ def _read_project_file(global_options: GlobalOptions, project: ComposeProject, c
 
 def _require_healthy_node(global_options: GlobalOptions, project: ComposeProject) -> None:
     """Raise CommandFailed unless a node vouches for the file. Its lock cannot be seen from here on Docker Desktop."""
+    advice = None  # unless a node is still up
     with suppress_and_log(VotesyncError), open_engine(global_options, project) as engine:
         for _ in poll_for(REPAIR_S):  # running nodes may be in an election
             nodes = look_at_nodes(engine, project, REPAIR_S)
             if any(node.is_healthy for node in nodes):
                 return
-            if not any(node.state == "running" for node in nodes):
+            if not any(node.state in {"running", "paused"} for node in nodes):
                 break
+        else:
+            advice = advise_on_cluster(nodes) or f"See {format_command('status')}."
+    if advice:
+        raise CommandFailed("The file may lack the last messages, and only a healthy node could tell.", advice)
     raise CommandFailed(FILE_IN_DOUBT, f"Run {format_command('up')}, and the nodes complete it.")
 
 

@@ -145,7 +145,7 @@ def test_from_inside_a_refusal_is_an_answer_and_silence_is_an_error(five, engine
     assert ask_inside(five, name, {"op": "unknown"})["ok"] is False
     engine.run_command(five.project, name, ["sh", "-c", "kill -STOP -1"])
     try:
-        with pytest.raises(CommandFailed, match=f"{name} does not respond: cannot reach a node .*timed out"):
+        with pytest.raises(TimedOut, match=f"{name} did not respond within 0.1 seconds"):
             ask_inside(five, name, {"op": "heal"}, timeout=0.1)
     finally:
         engine.run_command(five.project, name, ["sh", "-c", "kill -CONT -1"])

@@ -29,3 +29,9 @@ def test_a_node_gets_the_time_to_end_an_election(lab):
 def test_the_file_is_refused_if_no_node_runs(lab):
     lab.end(0, 137)
     assert "may lack the last messages" in lab.run("file", code=1)
+
+
+def test_paused_nodes_are_not_blamed_for_an_unclean_stop(lab, monkeypatch):
+    monkeypatch.setattr("votesync_cli.commands.file.REPAIR_S", 0)
+    lab.change_all(state="paused")
+    assert "votesync unpause" in lab.run("file", code=1)

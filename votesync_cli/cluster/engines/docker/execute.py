@@ -13,7 +13,7 @@ from typing import Any
 from docker.api.client import APIClient
 
 from node_runtime.net import admin_client
-from votesync_cli.cluster.engines.base import ExecResult, no_response_error
+from votesync_cli.cluster.engines.base import ExecResult, no_response_error, not_listening_error
 from votesync_cli.cluster.engines.docker.exec_stream import CHUNK_BYTES, ExecFrames, start_exec
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.polling import poll_for
@@ -46,17 +46,18 @@ def ask_through_exec(
 ) -> dict[str, object]:
     """Send a request to a node through a command in its container. The command's start does not count towards `timeout`.
 
-    Raises: CommandFailed if the node does not answer, and as `exec_in_container`.
+    Raises: CommandFailed or TimedOut if the node does not answer, and as `exec_in_container`.
     """
     command = ["python", "-m", "node_runtime", "ctl", "--timeout", str(timeout), json.dumps(request)]
     result = exec_in_container(api, container, name, command, _START_SECONDS + timeout)
-    answer = parse_json_object(b"".join(result.stdout.splitlines()[-1:])) or {}
-    error = str(answer.get("error", ""))
-    if answer and not error.startswith(admin_client.UNREACHABLE):
-        return answer
+    if answer := parse_json_object(b"".join(result.stdout.splitlines()[-1:])):
+        error = str(answer.get("error"))
+        if not error.startswith(admin_client.UNREACHABLE):
+            return answer
+        raise no_response_error(name, timeout) if "timed out" in error else not_listening_error(name)
     output = (result.stderr or result.stdout).decode("utf-8", "replace")
-    reason = (" ".join(output.split()[-40:]) or f"exit code {result.code}") + "."
-    raise CommandFailed(f"{name} does not respond: {error or reason}", f"See {format_command('ps')}.")
+    reason = " ".join(output.split()[-40:]) or f"exit code {result.code}"
+    raise CommandFailed(f"{name} does not respond: {reason}.", f"See {format_command('ps')}.")
 
 
 def exec_in_container(api: APIClient, container: str, service: str, command: Sequence[str], timeout: float) -> ExecResult:

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from node_runtime.tls import peer_identity
-from votesync_cli.cluster.engines.base import no_response_error
+from votesync_cli.cluster.engines.base import no_response_error, not_listening_error
 from votesync_cli.errors import CommandFailed, EnvironmentFault, TimedOut
 from votesync_cli.output.advice import format_command, format_retry
 
@@ -71,7 +71,7 @@ class SupervisorConnection:
         if header.get("kind") == "TimeoutError":
             return no_response_error(self._title, timeout)
         if header.get("kind") == "ConnectionRefusedError":
-            return CommandFailed(f"{self._title} does not respond: it is starting or stopping.", f"See {format_command('ps')}.")
+            return not_listening_error(self._title)
         return CommandFailed(f"{self._title} refused: {header.get('error')}.", f"See {format_command('ps')}.")
 
 
