@@ -55,7 +55,7 @@ export const player = {
   pausesAtStages: false, // of elections
   awaitsElectionAfter: Infinity, // the viewer has asked for an election, which the end of its cause must not interrupt
   /**
-   * The round of the viewer's own message, until it has been shown.
+   * The round of the viewer's own message, until it has been shown from its beginning.
    * @type {number | null}
    */
   wantedRound: null,
@@ -99,7 +99,7 @@ export const player = {
     this.ms = ms;
     this.shownTime = earliest;
     if (earliest === -Infinity) this.replayKnownScenes();
-    if (scene.kind === "round" && scene.number === this.wantedRound) this.wantedRound = null;
+    if (scene.kind === "round" && scene.number === this.wantedRound && ms === 0) this.wantedRound = null;
     this.changed.emit();
     this.requestFrame();
   },

@@ -60,6 +60,18 @@ def test_a_message_is_followed_from_the_page_into_the_file(page, cluster):
     expect_status(page, cluster)
 
 
+def test_a_message_that_is_written_before_the_page_has_read_the_logs_is_still_played(page, cluster):
+    expect_status(page, cluster)
+    position = page.evaluate("""() => {
+      const { player, run } = votesync;
+      const round = run.rounds.at(-1);
+      Object.assign(player, { scene: null, wantedRound: round.number });
+      player.refresh();
+      return [player.scene === round, player.ms];
+    }""")
+    assert position == [True, 0]
+
+
 def test_a_tab_lists_only_its_own_unconfirmed_messages_and_keeps_its_form(page):
     reason = "Not confirmed in time: its node had no majority. It is not sent again, but it may still be written."
     outcomes = [{"id": text, "text": text, "state": "failed", "reason": reason} for text in ("first", "second", "foreign")]
