@@ -94,7 +94,11 @@ def answers(request, base_image, tmp_path_factory):
 
 
 def test_every_command_works_except_for_the_local_engine(answers):
-    failed = [answer for answer in answers.values() if answer.get("code") and answer["words"] != ["up", "--engine", "local"]]
+    refused = [["up", "--engine", "local"]]
+    if re.findall(r"(?m)^(\w+) +MISSING +3\.14\.", answers.get("doctor", {}).get("out", "")) == ["python"]:
+        refused.append(["doctor"])  # rightly, as long as make.sh gets no newer Python for Windows
+        assert answers["doctor"]["out"].count("MISSING") == 1
+    failed = [answer for answer in answers.values() if answer.get("code") and answer["words"] not in refused]
     assert not failed, failed
     assert "The local engine needs Linux, macOS or WSL." in answers["up --engine"]["err"]
     assert PASSES_ALL in answers["verify"]["out"]

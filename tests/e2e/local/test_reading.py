@@ -294,7 +294,7 @@ def follow_until(where, last_text):
 @pytest.mark.parametrize("words", [(), ("--copies",)], ids=["shared", "copies"])
 def test_invariant_113_reads_are_linearizable_while_nodes_fail(make_cluster, words):
     """Readers have addresses only, so they cannot fall back on the file. Three of them are bound to one node each."""
-    cluster = start(make_cluster("faults", 3), *words)
+    cluster = start(make_cluster("faults", 3), "--insecure", *words)
     addresses = list(json.loads(cluster.cli("access").stdout)["nodes"].values())
     everywhere = ",".join(addresses)
     history = History()
