@@ -195,8 +195,8 @@ def _add_last_run(found: RunEvidence) -> RunEvidence:
     """Add the run of a project that is down, and how it has ended, if no client has done anything since."""
     last = None if found.run or found.rollback_log else _find_last_run(found)
     found = replace(found, last_run=last)
-    runs = found.file_history.checked_runs
-    ended = runs[-1] if runs and found.run else last  # `runs keep` has recorded an open one
+    runs = {run.name: run for run in found.file_history.checked_runs}
+    ended = runs.get(found.run.name) if found.run else last  # `runs keep` may have recorded an open one
     history_sizes = {path.name: size for path, size in (found.history_sizes or {}).items()}
     if ended and ended.kept and (ended.histories == history_sizes or not found.file.exists()):
         return _add_end_of_run(found, ended)
