@@ -120,7 +120,7 @@ def test_restart_waits_for_a_node_of_your_own_that_fails_before_it_listens(make_
     program.write_bytes((ROOT / "examples/nodes/timestamp_vote.py").read_bytes())
     cluster.up("--clients", "0", "--node", "python node.py")
     program.write_text("import time\ntime.sleep(1)\nraise SystemExit('my mistake')\n", "utf-8")
-    assert "restart all" in cluster.cli("up").stdout
+    assert "keep their old code" in cluster.cli("up").stdout
     done = cluster.cli("restart", "all", code=1)
     assert "Restarted" not in done.stdout
     assert "my mistake" in done.stderr
