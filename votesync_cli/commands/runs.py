@@ -17,6 +17,7 @@ from votesync_cli.commands.options import output_option
 from votesync_cli.commands.typer_adapter import CommandApp
 from votesync_cli.errors import CommandFailed, UsageError, VotesyncError
 from votesync_cli.evidence.reading.locate import find_runs_directory, resolve_run_directory
+from votesync_cli.evidence.reading.observing import record_facts
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.runs.gather import CopyBudget
 from votesync_cli.evidence.runs.logs import read_manual_actions
@@ -92,11 +93,13 @@ def keep(
     warn_of_project_above(global_options)
     project = read_project_or_empty(global_options)
     with open_engine(global_options, project) as engine:
-        if not any(service.role == "node" for service in engine.observe(project)):
+        services = engine.observe(project)
+        if not any(service.role == "node" for service in services):
             raise CommandFailed(
                 f"Project {project.name} has no nodes on the {engine.name} engine.",
                 f"Start them with {format_command('up')}, or list the recorded runs with {format_command('runs')}.",
             )
+        record_facts(engine, project, services)
         try:
             run = recorder.record_run(engine, project, budget=CopyBudget.unlimited() if whole else None)
         except OSError as error:

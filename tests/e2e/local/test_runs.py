@@ -99,6 +99,16 @@ def test_a_kill_excuses_only_the_process_that_it_has_ended(make_cluster):
     assert json.loads(cluster.cli("verify", "--json", code=3).stdout.splitlines()[-1])["reason"] == "killed"
 
 
+def test_what_runs_keep_has_seen_stays_when_the_engine_forgets_it(make_cluster):
+    cluster = make_cluster("kept", 3)
+    cluster.up("--clients", "0", "--insecure")
+    cluster.cli("send", "hello")
+    cluster.kill(0)
+    cluster.cli("runs", "keep")
+    cluster.revive(0)  # as `docker start` does, which leaves no record
+    assert json.loads(cluster.cli("verify", "--json", code=3).stdout.splitlines()[-1])["reason"] == "killed"
+
+
 def test_a_stop_does_not_excuse_the_node_that_something_else_has_killed(make_cluster):
     cluster = make_cluster("killed", 3)
     cluster.up("--clients", "0", "--insecure")
