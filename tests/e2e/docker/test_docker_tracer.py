@@ -415,9 +415,21 @@ fcntl.flock(lock, fcntl.LOCK_EX)
 os.mkdir("/data/locked")
 int(open("/data/value").read())
 """
-    directory = make_project(program)
+    directory = make_project(program, STYLE="")
     (directory / "data/value").write_text(content, "utf-8")
     done = votesync(directory, "chaos", "--kinds", "slow", "--fresh", "--json", code=3, quotes_errors=True)
+    result = json.loads(done.stdout.splitlines()[-1])
+    assert result["reason"] == "side-effect"
+    assert "--fresh" not in result["next_step"].splitlines()[-1]
+
+
+def test_a_crash_is_also_excused_if_the_nodes_have_written_since_they_read_the_empty_file(make_project):
+    program = """
+header = open("/data/value").read()
+with open("/data/value", "a") as file: file.write("line")
+int(header)
+"""
+    done = votesync(make_project(program), "chaos", "--kinds", "slow", "--fresh", "--json", code=3, quotes_errors=True)
     result = json.loads(done.stdout.splitlines()[-1])
     assert result["reason"] == "side-effect"
     assert "--fresh" not in result["next_step"].splitlines()[-1]
