@@ -28,6 +28,7 @@ from votesync_cli.cluster.project.project_files import chown_to_invoking_user, w
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import Interrupted, VotesyncError
 from votesync_cli.evidence.reading.file_growth import FileGrowth
+from votesync_cli.evidence.reading.service_findings import is_crash
 from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.evidence.votelog.clocks import measure_zero
@@ -85,8 +86,9 @@ class ChaosRun:
     """A run that follows its `plan` for so many `seconds`. `outcomes` grows as faults end.
 
     Its steps are `describe_plan`, `record_schedule` around `execute`, `wait_for_round`, `gather_facts` and `list_findings`.
-    `unexpected_exits` has the nodes that exited although this run had not stopped them. `start_errors` has the services that it
-    stopped and the engine could not start again, which is not the cluster's fault.
+    `unexpected_exits` has the nodes that exited although this run had not stopped them, and `crashes` those of them whose
+    program is to blame. `start_errors` has the services that it stopped and the engine could not start again, which is not the
+    cluster's fault.
     """
 
     stop_grace: ClassVar[float] = STOP_GRACE_S
@@ -107,6 +109,7 @@ class ChaosRun:
     growth: FileGrowth = field(init=False)
     outcomes: list[FaultRecord] = field(default_factory=list)
     unexpected_exits: dict[str, str] = field(default_factory=dict)
+    crashes: dict[str, str] = field(default_factory=dict)
     start_errors: dict[str, str] = field(default_factory=dict)
     _earlier_entries: int = 0
     _running_clients: set[str] = field(default_factory=set)
@@ -400,6 +403,8 @@ class ChaosRun:
         actions: dict[str, Callable[..., None]] = {"pause": engine.pause, "stop": partial(engine.stop, timeout=5.0)}
         take_down = actions.get(fault.kind, engine.kill)
         names = [service.name for service in targets]
+        if fault.kind in ("kill", "stop"):  # the start that follows would hide an earlier exit
+            self.note_exits(engine.observe(project))
         # Noted first, because a service may be down even if the engine reports an error.
         self._down |= dict.fromkeys(names, "unpause" if fault.kind == "pause" else "start")
         stopped, errors = query_in_parallel(names, partial(take_down, project))
@@ -474,18 +479,27 @@ class ChaosRun:
         services = [observed for observed in self.engine.observe(self.project) if observed.service in planned]
         controls_clients = self.controls_clients
         self._note_states(services, are_restarted=controls_clients)
-        for observed in services:
-            if observed.state not in EXITED_STATES or observed.service in self._down:
+        self.note_exits(services)
+        for client in services if controls_clients else ():
+            if client.role == "client" and client.state in EXITED_STATES and client.service not in self._down:
+                self._restore(client.service, "start")
+
+    def note_exits(self, services: Sequence[ServiceState]) -> None:
+        """Record the nodes that have exited although this run has not taken them down."""
+        kind = self.project.node_kind
+        expected_up = {node.name for node in self.project.nodes}.difference(self._down)
+        for node in services:
+            if node.service not in expected_up or node.state not in EXITED_STATES:
                 continue
-            if not controls_clients and (observed.role == "client" or observed.exit_code == 0):
+            if node.exit_code == 0 and not self.controls_clients:
                 continue  # a node of the user's may exit after its last round
-            if observed.role == "node" and observed.service not in self.unexpected_exits:
-                message = f"{observed.service} exited"
-                if observed.exit_code and (cause := describe_signal(observed, is_ours=self.project.node_kind.is_built_in)):
-                    message += f": it was {cause}"
-                elif observed.exit_code is not None:
-                    message += f" with exit code {observed.exit_code}"
-                self.unexpected_exits[observed.service] = message
+            message = f"{node.service} exited"
+            if node.exit_code and (cause := describe_signal(node, is_ours=kind.is_built_in)):
+                message += f": it was {cause}"
+            elif node.exit_code is not None:
+                message += f" with exit code {node.exit_code}"
+            if node.service not in self.unexpected_exits:
+                self.unexpected_exits[node.service] = message
                 self.print_step(f"{message}!")
-            elif observed.role == "client":
-                self._restore(observed.service, "start")
+            if not kind.is_built_in or is_crash(node, kind):  # otherwise a signal or the machine has ended it
+                self.crashes.setdefault(node.service, message)

@@ -97,6 +97,8 @@ def _wait_for_nodes(
         undrained = evaluation.wait_for_recovery(
             run.engine, run.project, traffic, limit, run.print_news, only_listen=only_listen
         )
+        if run.project.node_kind.is_built_in:  # a node of the user's may exit once its client is stopped
+            run.note_exits(run.engine.observe(run.project))
         run.print_news(is_last=True)
         if keeps_nodes:
             run.print_step(f"The clients are stopped, the nodes keep running. {format_command('up')} restarts the clients.")
@@ -120,13 +122,13 @@ def _gather_facts(
         minimum = 1 if seen.delays_writes else MIN_MESSAGES
         doubts += find_inconclusive_reasons(run.outcomes, counts, len(project.repeatable_clients), unchecked, obstacle, minimum)
     crashed = {each.service for each in run_evidence.services if is_crash(each, project.node_kind)}  # every check finds those
-    exits = {name: text for name, text in run.unexpected_exits.items() if name not in crashed}
-    if project.node_kind.is_built_in:  # without a crash, a signal or the machine has ended them
-        doubts += [
-            exits.pop(each.service) for each in run_evidence.services if each.service in exits and each.state == "exited"
-        ]
+    doubts += [
+        f"{text}, although this test had not stopped it"
+        for name, text in run.unexpected_exits.items()
+        if name not in run.crashes
+    ]
     findings = (
-        *(seen.blame(on_run(Code.CRASH, text)) for text in exits.values()),
+        *(seen.blame(on_run(Code.CRASH, text)) for name, text in run.crashes.items() if name not in crashed),
         *(seen.blame(on_run(Code.HANG, failure)) for failure in failures),
         *(on_run(Code.TOO_LITTLE_LOAD, doubt) for doubt in doubts),
         *run.list_findings(seen, file, evidence),

@@ -161,6 +161,17 @@ def test_an_unexpected_node_exit_is_recorded_and_a_finished_client_is_restarted(
     assert engine.calls == ["start client_2"]
 
 
+@pytest.mark.parametrize("kind", ["kill", "stop"])
+@pytest.mark.parametrize(("exit_code", "is_crash"), [(1, True), (0, False), (137, False)])
+def test_a_fault_that_starts_a_node_again_hides_no_earlier_exit(project, kind, exit_code, is_crash):
+    chaos, engine = run(project, step(1, "pause", "one"), step(2, kind, "all", 0.01))
+    engine.pause = lambda *_: engine._call("exit", "cluster_sync_1", "exited", exit_code)
+    chaos.execute()
+    assert all_run(engine)
+    assert list(chaos.unexpected_exits) == ["cluster_sync_1"]
+    assert chaos.crashes == (chaos.unexpected_exits if is_crash else {})
+
+
 def test_a_node_that_joined_during_the_run_may_leave_again(project):
     chaos, engine = run(project)
     engine.services["cluster_sync_6"] = replace(engine.services["cluster_sync_5"], service="cluster_sync_6", state="exited")
