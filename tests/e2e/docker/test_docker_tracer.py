@@ -387,16 +387,20 @@ def test_a_node_that_fails_because_it_is_traced_is_not_blamed(make_project):
 @pytest.mark.parametrize(
     ("program", "code", "reasons"),
     [
-        pytest.param(BANK, 3, {"side-effect"}, id="it needs a balance"),
-        pytest.param("raise KeyError", 1, {"crash", "failed-start"}, id="it never reads the file"),
+        pytest.param(f"import os; assert os.path.getsize('/data/value'){BANK}", 0, {"passed"}, id="it needs a balance"),
+        pytest.param("raise KeyError", 1, {"crash", "failed-start"}, id="it always crashes"),
     ],
 )
-def test_a_crash_after_fresh_is_excused_only_if_a_node_has_read_the_empty_file(make_project, program, code, reasons):
+def test_a_crash_after_fresh_is_a_doubt_until_a_test_with_the_old_content_decides(make_project, program, code, reasons):
     directory = make_project(program, STYLE="correct")
-    done = votesync(directory, "chaos", "--kinds", "slow", "--fresh", "--json", code=code, quotes_errors=True)
+    done = votesync(directory, "chaos", "--kinds", "slow", "--fresh", "--json", code=3, quotes_errors=True)
     result = json.loads(done.stdout.splitlines()[-1])
-    assert result["reason"] in reasons
-    assert code == 1 or "--fresh" not in result["next_step"]
+    assert result["reason"] == "side-effect"
+    assert "--fresh" not in result["next_step"]
+    votesync(directory, "down", code=None)
+    (directory / "data/value").write_text("100", "utf-8")
+    done = votesync(directory, "chaos", "--kinds", "slow", "--for", "600s", "--json", code=code, quotes_errors=True)
+    assert json.loads(done.stdout.splitlines()[-1])["reason"] in reasons
 
 
 @pytest.mark.parametrize("content", ["100", ""], ids=["emptied now", "emptied before"])
