@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from tests.e2e.docker.docker_cluster import Cluster, docker, wipe
+from tests.e2e.docker.docker_cluster import Cluster, docker, remove_tags, wipe
 from votesync_cli.cluster.engines.docker.images.build_context import image_name
 
 
@@ -39,9 +39,7 @@ def make_image(base_image, tmp_path):
 
     yield make
     for name in dict.fromkeys(names):
-        if docker("images", "-q", image_name(name)).strip():  # the node image on top of it
-            docker("rmi", image_name(name))
-        docker("rmi", name)
+        remove_tags(image_name(name), name)  # the first is the node image on top of it
 
 
 @pytest.fixture(scope="session")

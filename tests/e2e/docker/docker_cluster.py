@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -34,17 +35,20 @@ def list_tags(pattern):
 
 
 def remove_tags(*tags):
-    """Remove those of these tags that exist. The parents of their images stay, since other tests may be using them.
+    """Remove those of these tags that exist. Their images stay, until somebody runs `docker image prune`.
 
-    Tests with the same Dockerfile get the same image. If two of them remove its last tags at once, the engine removes both,
-    and answers one with "unrecognized image ID" (`Delete` in moby's image/store.go).
+    The build of a parallel test may just have taken one of them from the cache, and fails if it is deleted. Docker deletes an
+    image with its last tag, but not when that tag moves to another image. So each image first gets this worker's spare tag.
     """
-    try:
-        if tags:
-            docker("rmi", "--force", "--no-prune", *tags)
-    except subprocess.CalledProcessError:
-        if any(map(list_tags, tags)):
-            raise
+    spare = f"votesync-test-spare:{os.environ.get('PYTEST_XDIST_WORKER', 'main')}"
+    for tag in tags:
+        try:
+            docker("tag", tag, spare)
+        except subprocess.CalledProcessError:
+            if list_tags(tag):
+                raise
+        else:
+            docker("rmi", tag)
 
 
 def find_image_id(name):
