@@ -19,7 +19,7 @@ from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import TARGET_ROLES, PlannedFault, fault_requests, schedule_table, select_targets, starts_and_ends
 from votesync_cli.chaos.results import FaultRecord
 from votesync_cli.chaos.shortage import MIN_MESSAGES, Gap, find_missing_load
-from votesync_cli.cluster.deploy.failures import describe_signal
+from votesync_cli.cluster.deploy.failures import describe_signal, has_ended
 from votesync_cli.cluster.engines.any_engine import fetch_files
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState
 from votesync_cli.cluster.engines.node_status import query_node_statuses
@@ -28,6 +28,7 @@ from votesync_cli.cluster.project.project_files import chown_to_invoking_user, w
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import Interrupted, VotesyncError
 from votesync_cli.evidence.reading.file_growth import FileGrowth
+from votesync_cli.evidence.reading.observing import record_facts
 from votesync_cli.evidence.reading.service_findings import is_crash
 from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS
 from votesync_cli.evidence.runs import recorder
@@ -111,6 +112,7 @@ class ChaosRun:
     unexpected_exits: dict[str, str] = field(default_factory=dict)
     crashes: dict[str, str] = field(default_factory=dict)
     start_errors: dict[str, str] = field(default_factory=dict)
+    _has_restarts: bool = False  # the `restart` policy has started a node again
     _earlier_entries: int = 0
     _running_clients: set[str] = field(default_factory=set)
     _pids: dict[str, int | None] = field(default_factory=dict)  # by service
@@ -209,8 +211,8 @@ class ChaosRun:
             self.print_news()
             self._check_services()
             quiet_since = max([self.growth.times[-1], *(fault.ended for fault in self.outcomes)])
-            has_ended = self.have_clients_ended or self.unexpected_exits or self.read_time() > quiet_since + IDLE_SECONDS
-            if has_ended or self.growth.entries - self._earlier_entries > self.expected:
+            is_over = self.have_clients_ended or self.unexpected_exits or self.read_time() > quiet_since + IDLE_SECONDS
+            if is_over or self.growth.entries - self._earlier_entries > self.expected:
                 return
 
     def wait_for_round(self, limit: float) -> Ending:
@@ -403,8 +405,10 @@ class ChaosRun:
         actions: dict[str, Callable[..., None]] = {"pause": engine.pause, "stop": partial(engine.stop, timeout=5.0)}
         take_down = actions.get(fault.kind, engine.kill)
         names = [service.name for service in targets]
-        if fault.kind in ("kill", "stop"):  # the start that follows would hide an earlier exit
-            self.note_exits(engine.observe(project))
+        if fault.kind in ("kill", "stop"):  # the start that follows would hide an earlier exit, and reset the count of restarts
+            self.note_exits(observed := engine.observe(project))
+            failed = [each for each in observed if each.service in names and (has_ended(each) or each.restarts)]
+            record_facts(engine, project, failed, is_partial=True)
         # Noted first, because a service may be down even if the engine reports an error.
         self._down |= dict.fromkeys(names, "unpause" if fault.kind == "pause" else "start")
         stopped, errors = query_in_parallel(names, partial(take_down, project))
@@ -469,6 +473,7 @@ class ChaosRun:
         clients = {each.service for each in services if each.role == "client"}
         ended = {each.service for each in services if each.state in EXITED_STATES}
         self._running_clients = clients - ended
+        self._has_restarts |= any(each.restarts for each in services if each.role == "node")
         self.have_nodes_ended = not are_restarted and ended.issuperset(node.name for node in self.project.nodes)
         self.have_clients_ended = not (are_restarted or self._running_clients) if clients else self.have_nodes_ended
 
@@ -503,3 +508,10 @@ class ChaosRun:
                 self.print_step(f"{message}!")
             if not kind.is_built_in or is_crash(node, kind):  # otherwise a signal or the machine has ended it
                 self.crashes.setdefault(node.service, message)
+
+    def list_missing_nodes(self) -> list[str]:
+        """Return a clause for each node that something else has removed or paused. No program does that to itself."""
+        states = {each.service: each.state for each in self.engine.observe(self.project)}
+        verbs = {"absent": "removed", "paused": "paused"}
+        nodes = {node.name: states.get(node.name, "absent") for node in self.project.nodes if node.name not in self._down}
+        return [f"{name} was {verbs[state]}, and not by this test" for name, state in nodes.items() if state in verbs]

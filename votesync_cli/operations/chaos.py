@@ -18,6 +18,7 @@ from votesync_cli.cluster.project.path_text import remove_directories
 from votesync_cli.evidence.reading.checking import CheckedRun
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS
 from votesync_cli.evidence.reading.finders import find_project_evidence
+from votesync_cli.evidence.reading.observing import observe_run
 from votesync_cli.evidence.reading.service_findings import is_crash
 from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs.file_copies import delay_writers
@@ -112,7 +113,7 @@ def _gather_facts(
     run: ChaosRun, checked: CheckedRun, counts: Counts, ending: Ending, failures: Sequence[str], obstacle: str
 ) -> ChaosFacts:
     """Return what the test has seen. If the clients keep histories, those show whether it had enough load."""
-    report, run_evidence, evidence, _ = checked
+    report, run_evidence, evidence, unanswered = checked
     project = run.project
     file = summarize_file(report)
     seen = run.gather_facts(ending, counts.under_load)
@@ -121,7 +122,12 @@ def _gather_facts(
         unchecked = evaluation.rules_without_evidence(report) if project.node_kind.is_built_in else []
         minimum = 1 if seen.delays_writes else MIN_MESSAGES
         doubts += find_inconclusive_reasons(run.outcomes, counts, len(project.repeatable_clients), unchecked, obstacle, minimum)
-    crashed = {each.service for each in run_evidence.services if is_crash(each, project.node_kind)}  # every check finds those
+    observed = observe_run(run_evidence, unanswered, run_evidence.read_verdict().read_facts())
+    failed = (each.failure.service for each in observed.failures)
+    crashed = {each.service for each in failed if is_crash(each, project.node_kind)}  # every check finds those
+    if failures and (missing := run.list_missing_nodes()):  # then the cluster cannot be expected to recover
+        doubts += missing
+        failures = ()
     doubts += [
         f"{text}, although this test had not stopped it"
         for name, text in run.unexpected_exits.items()

@@ -439,14 +439,22 @@ int(header)
     assert "--fresh" not in result["next_step"].splitlines()[-1]
 
 
-def test_the_next_step_after_a_late_crash_on_the_emptied_file_puts_it_back(make_project):
+@pytest.mark.parametrize("policy", ["no", "on-failure"])
+def test_the_next_step_after_a_late_crash_on_the_emptied_file_puts_it_back(make_project, policy):
+    """A node that its policy starts again exits with 0, so only its count of restarts shows the crash."""
+
     def let_nodes_begin():
         until(lambda: list(directory.glob(".votesync/runs/*/run.json")), "the start is over")
         (directory / "data/go").touch()
 
-    directory = make_project(
-        f"import os, time\nwhile not os.path.exists('/data/go'): time.sleep(0.01)\n{BANK}", STYLE="correct"
-    )
+    program = """
+import os, time
+if not os.path.exists("/tmp/started"):
+    os.mkdir("/tmp/started")
+    while not os.path.exists("/data/go"): time.sleep(0.01)
+    int(open("/data/value").read())
+"""
+    directory = make_project(program, settings={"restart": policy}, STYLE="")
     with ThreadPoolExecutor(1) as pool:
         beginning = pool.submit(let_nodes_begin)
         done = votesync(directory, "chaos", "--kinds", "slow", "--fresh", "--for", "600s", "--json", code=3, quotes_errors=True)

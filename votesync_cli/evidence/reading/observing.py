@@ -72,9 +72,17 @@ class Observation(NamedTuple):
 
 
 def record_facts(
-    engine: Engine, project: ComposeProject, services: Sequence[ServiceState], *, is_appended: bool = False
+    engine: Engine,
+    project: ComposeProject,
+    services: Sequence[ServiceState],
+    *,
+    is_appended: bool = False,
+    is_partial: bool = False,
 ) -> None:
-    """Store with the run how its `services` stand. Call this before any of them is started, stopped or removed."""
+    """Store with the run how its `services` stand. Call this before any of them is started, stopped or removed.
+
+    If the list `is_partial`, only failures are stored, since the state of the file depends on all services.
+    """
     if not (services and project.nodes):
         return
     with store.warn_on_failure("the state of the run is not recorded"):
@@ -89,7 +97,7 @@ def record_facts(
         seen = observe_run(found, list_stalled(unanswered), stored)
         if is_appended:
             seen = seen._replace(file_state=replace(seen.file_state, is_appended=True))
-        new = seen.list_new_facts(stored)
+        new = StoredFacts(seen.new_failures) if is_partial else seen.list_new_facts(stored)
         if new == StoredFacts():
             return
         recorder.ensure_open_run(project, engine.name)

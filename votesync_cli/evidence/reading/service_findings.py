@@ -54,7 +54,7 @@ def check_services(failures: Iterable[SeenFailure], node_kind: NodeKind, tests: 
         lines = tuple((name, escape_for_terminal(line)) for quote in quotes for name, line in quote)
         text = _describe(code, group) + (" earlier in this run" if is_past else "")
         finding = on_run(code, text, () if code is Code.KILLED else lines)
-        yield tests[index].blame(finding) if code is Code.CRASH and index >= 0 else finding
+        yield tests[index].blame(finding) if code in (Code.CRASH, Code.RESTART) and index >= 0 else finding
 
 
 def _classify(seen: SeenFailure, node_kind: NodeKind, *, follows_stop: bool) -> Code | None:

@@ -85,7 +85,7 @@ class ChaosFacts:
 
     def blame(self, finding: Finding) -> Finding:
         """Return a proven failure of the program, which is only a doubt if this test may be its cause."""
-        if self.crash_excuse and finding.code is Code.CRASH:
+        if self.crash_excuse and finding.code in (Code.CRASH, Code.RESTART):
             text = f"{finding.text}. The test may have caused that: {self.crash_excuse}"
             return replace(finding, code=Code.SIDE_EFFECT, text=text, advice=self.crash_remedy)
         if self.has_repeated_clients:

@@ -18,8 +18,11 @@ from votesync_cli.chaos.results import Counts, FaultRecord, find_inconclusive_re
 from votesync_cli.chaos.run import ChaosRun, list_known_clients
 from votesync_cli.cluster.engines.base import LogLine, NodeStatus
 from votesync_cli.cluster.engines.node_status import query_node_statuses
+from votesync_cli.cluster.project.node_kinds import HAND_WRITTEN
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, Interrupted
+from votesync_cli.evidence.runs import store
+from votesync_cli.evidence.runs.verdicts import read_verdict
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.chaos_setup import note_earlier_problems, require_all_nodes_running
 from votesync_cli.output.progress import redirect_progress
@@ -172,11 +175,33 @@ def test_a_fault_that_starts_a_node_again_hides_no_earlier_exit(project, kind, e
     assert chaos.crashes == (chaos.unexpected_exits if is_crash else {})
 
 
+@pytest.mark.parametrize("kind", ["kill", "stop"])
+@pytest.mark.parametrize("failure", [{"state": "exited", "exit_code": 1}, {"restarts": 1}], ids=["crash", "restart policy"])
+def test_the_run_has_stored_a_failure_before_a_fault_hides_it(project, kind, failure):
+    """Docker forgets both at the next start. An interrupted test has no result that could store them later."""
+    chaos, engine = run(replace(project, node_kind=HAND_WRITTEN), step(1, "pause", "one"), step(2, kind, "all", 0.01))
+    engine.pause = lambda *_: engine.services.update(cluster_sync_1=replace(engine.services["cluster_sync_1"], **failure))
+    chaos.execute()
+    (stored,) = read_verdict(store.current_run(project).path).read_facts().failures
+    assert stored.state.items() >= {"service": "cluster_sync_1", **failure}.items()
+
+
 def test_a_node_that_joined_during_the_run_may_leave_again(project):
     chaos, engine = run(project)
     engine.services["cluster_sync_6"] = replace(engine.services["cluster_sync_5"], service="cluster_sync_6", state="exited")
     chaos.execute()
     assert chaos.unexpected_exits == {}
+
+
+def test_only_nodes_that_something_else_has_removed_or_paused_are_missing(project):
+    chaos, engine = run(project, step(1, "pause", "one"))
+    chaos.execute()
+    engine.remove(project, "cluster_sync_1")
+    engine.pause(project, "cluster_sync_2")
+    assert chaos.list_missing_nodes() == [
+        "cluster_sync_1 was removed, and not by this test",
+        "cluster_sync_2 was paused, and not by this test",
+    ]
 
 
 def test_a_failed_restart_of_a_node_is_retried_and_reported(project):
