@@ -45,7 +45,7 @@ def test_a_node_that_something_else_ends_during_the_test_is_a_doubt(make_cluster
         result = json.loads(chaos.communicate()[0].splitlines()[-1])
     assert result["verdict"] == "INCONCLUSIVE"
     assert any(finding["text"].startswith(f"cluster_sync_1 {verb}") for finding in result["findings"])
-    assert action == "pause" or "  votesync up" in result["next_step"].splitlines()
+    assert action == "pause" or result["next_step"].splitlines()[1:3] == ["  votesync down", "  votesync up"]
     assert ("killed" in [finding["code"] for finding in result["findings"]]) is (action == "kill")
 
 
