@@ -100,11 +100,11 @@ async def write(session: str, seq: int, time: int, text: str) -> None:
     entry = f"Container {ME} \nMensagem: client {session} time: {time} - message: {text}\n{'#' * 56}\n"
     async with turn:
         await lock.acquire(time)
-        print(f"ENTER {now()}", flush=True)  # with these two lines, votesync checks that one node writes at a time
+        print(f"ENTER {now():.6f}", flush=True)  # with these two lines, votesync checks that one node writes at a time
         if seq > last_seq(session):
             with OUTPUT.open("ab") as file:
                 file.write(entry.encode())  # a full disk leaves half of it there, which nobody repairs
-        print(f"LEAVE {now()}", flush=True)
+        print(f"LEAVE {now():.6f}", flush=True)
         lock.release()
 
 

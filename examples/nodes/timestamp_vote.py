@@ -74,14 +74,14 @@ async def take_turn(number: int, message: Message, order: list[int]) -> None:
     if place > 0:
         await receive(number, "permission", order[place - 1])
 
-    print(f"ENTER {now()}", flush=True)  # the critical section; `votesync verify` checks that no two of them overlap
+    print(f"ENTER {now():.6f}", flush=True)  # the critical section; `votesync verify` checks that no two of them overlap
     await asyncio.sleep(WORK)
     if message.seq > count_written(message.session):  # a client without an answer may have sent it to another node too
         say(number, f"I write message {message.seq} of client {message.session}")
         write(f"Container {ME} \n{LINE_START.format(session=message.session)}{message.time} - message: {message.text}\n")
     if is_last:
         write_separator()
-    print(f"LEAVE {now()}", flush=True)
+    print(f"LEAVE {now():.6f}", flush=True)
 
     if is_last:
         say(number, "I am the last, and end the round")

@@ -89,11 +89,11 @@ async def append(session: str, seq: int, time: int, text: str) -> None:
         if seq <= last_seq(session):
             return  # at once: if a repeated batch took as long as the first, the client would give up on it too, for ever
         await lock.acquire()
-        print(f"ENTER {now()}", flush=True)  # with these two lines, votesync checks that one node writes at a time
+        print(f"ENTER {now():.6f}", flush=True)  # with these two lines, votesync checks that one node writes at a time
         if seq > last_seq(session):
             with OUTPUT.open("ab") as file:
                 file.write(entry.encode())  # a full disk leaves half of it there, which nobody repairs
-        print(f"LEAVE {now()}", flush=True)
+        print(f"LEAVE {now():.6f}", flush=True)
         lock.release()
 
 

@@ -41,7 +41,7 @@ async def hear_in_turn(reader, writer, served=asyncio.Lock()):
 
 async def main("""
 DEFERS = "self.request < (clock, sender)"
-LEAVE = '        print(f"LEAVE {now()}", flush=True)\n'
+LEAVE = '        print(f"LEAVE {now():.6f}", flush=True)\n'
 RELEASE = "        lock.release()\n"
 CHECK = "        if seq > last_seq(session):\n"
 IN_WHOLE_SECONDS = ("from time import time as now", "from time import time_ns\n\nnow = lambda: time_ns() // 10**9")

@@ -13,7 +13,7 @@ def check_one_writer(cluster, code):
 def test_an_overlap_fails_the_file_of_its_run_and_no_other(make_cluster):
     cluster = make_cluster("overlap", 2)
     # Each node prints LEAVE only after the round has ended, so the second writer of a round enters before the first has left.
-    leave = '    print(f"LEAVE {now()}", flush=True)\n'
+    leave = '    print(f"LEAVE {now():.6f}", flush=True)\n'
     answer = "        message.written.set()"
     source = (FOLDER / "node.py").read_text("utf-8").replace(leave, "").replace(answer, f"    {leave}{answer}")
     source = source.replace("await wait_until(lambda: waiting, WINDOW)", "await wait_until(lambda: waiting)")

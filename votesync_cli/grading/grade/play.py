@@ -36,7 +36,7 @@ COARSE_SECONDS = 6.0  # how long nodes compete at least if their times are coars
 IDLE_SECONDS = 0.5  # seconds without a message after which the links count as idle
 IDLE_ATTEMPTS = 4
 PORTS_NOTE = f"After a kill, the node's ports were blocked for a minute, so other seeds were skipped. {REUSE_ADVICE}"
-ENTER_LEAVE_NOTE = 'ENTER and LEAVE count only if the Unix time follows: print(f"ENTER {time.time()}").'
+ENTER_LEAVE_NOTE = 'ENTER and LEAVE count only if the Unix time follows: print(f"ENTER {time.time():.6f}").'
 CONNECT_NOTE = "On this system, connect() succeeds across a partition. Use --engine docker if the nodes rely on its timeout."
 JOINED_NOTE = "A node read two JSON messages at once. TCP allows that, and the links make it likelier: end each with a newline."
 

@@ -178,7 +178,7 @@ def test_verify_and_the_report_show_the_last_steps_of_two_writers(lab):
 def test_no_display_of_two_writers_says_that_they_were_not_checked(lab):
     lab.project.output.write_bytes(UNSORTED)
     observe_two_writers(lab)
-    lab.printed["node0"] = [f"ENTER {time.time()}", f"LEAVE {time.time()}"]
+    lab.printed["node0"] = [f"ENTER {time.time():.6f}", f"LEAVE {time.time():.6f}"]
     for display in show(lab, code=1), *read_reports(lab), json.dumps(read_totals(lab, 1)["notes"]):
         assert re.findall(r"(?i)(?:one-writer|exclusion was)\W*not checked|not checked: one-writer", display) == []
 
@@ -530,7 +530,7 @@ def test_after_a_start_by_compose_the_lines_may_be_older(lab, state):
 
 def test_nothing_below_a_failure_says_that_exclusion_was_not_checked(lab):
     lab.project.output.write_bytes(GOOD)
-    lab.printed["node0"] = [f"ENTER {time.time()}", f"LEAVE {time.time()}"]
+    lab.printed["node0"] = [f"ENTER {time.time():.6f}", f"LEAVE {time.time():.6f}"]
     assert "The ENTER and LEAVE lines were not checked" in show(lab)
     lab.project.output.write_bytes(UNSORTED)
     for display in show(lab, code=1), *read_reports(lab):
