@@ -166,7 +166,8 @@ def _read_faults(run_evidence: RunEvidence) -> _Faults:
     run = run_evidence.run or run_evidence.last_run
     directory = run_evidence.record_directory
     actions = parse_json_lines(read_manual_actions(directory) if directory else ())
-    records = read_chaos_records(run, run_evidence.project) if run else ()
+    runs = (*store.continued_runs(run), run) if run else ()  # an `up` during `chaos` may have begun this run
+    records = (record for each in runs for record in read_chaos_records(each, run_evidence.project))
     spans = ((row.get("begun"), row.get("ended")) for _, injected in records for row in parse_json_lines(injected))
     return _Faults(
         [row for row in actions if isinstance(row.get("ts"), int | float)],
