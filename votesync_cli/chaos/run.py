@@ -512,6 +512,6 @@ class ChaosRun:
     def list_missing_nodes(self) -> list[str]:
         """Return a clause for each node that something else has removed or paused. No program does that to itself."""
         states = {each.service: each.state for each in self.engine.observe(self.project)}
-        verbs = {"absent": "removed", "paused": "paused"}
+        changes = {"absent": "removed", "paused": "paused"}
         nodes = {node.name: states.get(node.name, "absent") for node in self.project.nodes if node.name not in self._down}
-        return [f"{name} was {verbs[state]}, and not by this test" for name, state in nodes.items() if state in verbs]
+        return [f"{name} was {changes[state]}, and not by this test" for name, state in nodes.items() if state in changes]

@@ -34,8 +34,8 @@ def test_a_run_passes_and_records_its_faults(make_cluster, seconds):
     assert [cluster.seen(node.name).state for node in cluster.project.nodes] == ["running"] * 5
 
 
-@pytest.mark.parametrize(("action", "verb"), [("kill", "exited"), ("stop", "exited"), ("pause", "was paused")])
-def test_a_node_that_something_else_ends_during_the_test_is_a_doubt(make_cluster, action, verb):
+@pytest.mark.parametrize(("action", "change"), [("kill", "exited"), ("stop", "exited"), ("pause", "was paused")])
+def test_a_node_that_something_else_ends_during_the_test_is_a_doubt(make_cluster, action, change):
     cluster = make_cluster("oom", 3)
     cluster.up("--messages", "1000000", "--rate", "20", "--faults")
     command = "chaos", "--kinds", "delay", "--for", "12s", "--drain", "5s", "--seed", "1", "--json"
@@ -44,7 +44,7 @@ def test_a_node_that_something_else_ends_during_the_test_is_a_doubt(make_cluster
         getattr(cluster.engine, action)(cluster.project, "cluster_sync_1")
         result = json.loads(chaos.communicate()[0].splitlines()[-1])
     assert result["verdict"] == "INCONCLUSIVE"
-    assert any(finding["text"].startswith(f"cluster_sync_1 {verb}") for finding in result["findings"])
+    assert any(finding["text"].startswith(f"cluster_sync_1 {change}") for finding in result["findings"])
     assert action == "pause" or result["next_step"].splitlines()[1:3] == ["  votesync down", "  votesync up"]
     assert ("killed" in [finding["code"] for finding in result["findings"]]) is (action == "kill")
 

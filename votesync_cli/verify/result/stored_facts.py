@@ -84,7 +84,7 @@ class ChaosFacts:
     last_write_by_node: Mapping[str, float] = field(default_factory=dict)  # in Unix time; empty unless every write was seen
 
     def blame(self, finding: Finding) -> Finding:
-        """Return a proven failure of the program, which is only a doubt if this test may be its cause."""
+        """Return a finding on a failure or a restart. If this test may be its cause, it becomes a doubt that says so."""
         if self.crash_excuse and finding.code in (Code.CRASH, Code.RESTART):
             text = f"{finding.text}. The test may have caused that: {self.crash_excuse}"
             return replace(finding, code=Code.SIDE_EFFECT, text=text, advice=self.crash_remedy)
