@@ -22,4 +22,4 @@ projects that it generates.
 
 from __future__ import annotations
 
-__version__ = "0.21.0"
+__version__ = "0.22.0"

@@ -24,7 +24,7 @@ def match_fields(names):
 
 
 # The intended differences: how the step in the changelog begins, and patterns for what the tests below find.
-DIFFERENCES = {"If your code creates a `Report` itself": ["votesync_cli.verify.verdict:Report: *"]}
+DIFFERENCES = {}
 VARYING = {".counters", ".votes.states", ".order.clients"}  # their keys are what has happened so far, or names of sessions
 VARYING |= {f"{row}.{field}" for row in ("", ".verdict[]") for field in ("messages_by_client", "facts.file.by_client")}
 

@@ -39,6 +39,7 @@ COMMITS = {
     "0.18.0": "f4cb647",
     "0.19.0": "eeb9791",
     "0.20.0": "f968fd1",
+    "0.21.0": "63b1f7f",
 }
 LAST_RELEASE = list(COMMITS)[-1]
 
