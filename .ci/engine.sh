@@ -164,52 +164,50 @@ debian_mirror() {
     awk '$1 == "bookworm" && $2 == "main" && $3 == "Packages" && !found { print $4; found = 1 }'
 }
 
-# Debian with Python 3.11, the oldest that a node runs on, and nothing else, without a registry.
+# The image that users get. Where it cannot be pulled, Debian with conda-forge's Python takes its place.
 make_base_image() {
-  local image=$1 mirror log
+  local image=$1 official=python:3.15-slim conda mirror log program
   if docker image inspect "$image" >/dev/null 2>&1; then
     say "using the base image $image that is there"
     return
   fi
-  ((EUID == 0)) || die "the base image $image is missing, and only root can make it"
+  if timeout 200 docker pull --quiet $official >/dev/null 2>&1; then
+    say "using $official as the base image $image"
+    docker tag $official "$image"
+    return
+  fi
+  ((EUID == 0)) || die "$official cannot be pulled, and only root can make the base image $image"
+  conda=$(command -v micromamba) || die "$official cannot be pulled, and making the base image $image needs micromamba"
 
   mirror=$(debian_mirror)
   if [[ -z $mirror ]]; then
     update_package_lists
     mirror=$(debian_mirror)
   fi
-  [[ -n $mirror ]] || die "apt has no source for Debian bookworm here: give docker an image named $image (any with Python 3.11 or newer)"
+  [[ -n $mirror ]] || die "apt has no source for Debian bookworm here: give docker an image named $image (any with Python 3.15)"
 
   say "making the base image $image"
   rootfs=$(mktemp -d -p /var/tmp votesync-base.XXXXXX)
   log=$rootfs/debootstrap/debootstrap.log
-  if ! debootstrap --variant=minbase --include=python3 bookworm "$rootfs" "$mirror" </dev/null >/dev/null; then
+  if ! debootstrap --variant=minbase --include=netbase bookworm "$rootfs" "$mirror" </dev/null >/dev/null; then
     tail -n 20 "$log" >&2 || true
     die "debootstrap failed; its last lines are above"
   fi
-  # Nothing of this machine belongs into the image: its package source, its
-  # name, its resolver. Caches, manuals and translations are left out for size.
-  # Bytecode is left out because python:3.15-slim, which users get, has none.
+  "$conda" create -y -q -p "$rootfs/opt/py" --relocate-prefix /opt/py --no-pyc -c conda-forge --override-channels python=3.15 \
+    </dev/null >/dev/null || die "Python could not be fetched from conda-forge"
+  for program in python python3; do ln -s /opt/py/bin/python3 "$rootfs/usr/local/bin/$program"; done
+  # Nothing of this machine belongs into the image: its package sources, its
+  # name, its resolver. Caches, headers, manuals and translations are left out
+  # for size. Bytecode is left out because the official image has none.
   chmod 755 "$rootfs"
   tar -C "$rootfs" --one-file-system --numeric-owner \
     --exclude='./var/cache/apt/*' --exclude='./var/lib/apt/lists/*' \
     --exclude='./usr/share/doc/*' --exclude='./usr/share/man/*' --exclude='./usr/share/locale/*' \
-    --exclude='*.pyc' --exclude='./var/log/*' --exclude=./etc/apt/sources.list \
+    --exclude=./opt/py/{conda-meta,include,man,share/man,share/doc} --exclude='*.a' \
+    --exclude=__pycache__ --exclude='./var/log/*' --exclude=./etc/apt/sources.list \
     --exclude=./etc/hostname --exclude=./etc/resolv.conf -c . |
     docker import --change 'ENV LANG=C.UTF-8' --change 'CMD ["python3"]' - "$image" >/dev/null
   rm -rf --one-file-system "$rootfs"
   rootfs=
   say "made the base image $image"
-}
-
-# The same image with bytecode. Without it, each build of the node image and
-# each start of a hand-written node compiles the standard library again.
-compile_base_image() {
-  local source=$1 image=$2
-  if docker image inspect "$image" >/dev/null 2>&1; then return; fi
-  say "making the base image $image"
-  DOCKER_BUILDKIT=0 docker build --quiet --network none --tag "$image" - >/dev/null <<END
-FROM $source
-RUN python3 -m compileall -q -x '/tests?/' "\$(python3 -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')"
-END
 }

@@ -77,7 +77,7 @@ def engine():
 @pytest.fixture(scope="session")
 def base_image(engine):
     """An image with Python that is on this machine."""
-    for name in filter(None, (os.environ.get("VOTESYNC_BASE_IMAGE"), "votesync-base:bookworm-slim", "python:3.15-slim")):
+    for name in filter(None, (os.environ.get("VOTESYNC_BASE_IMAGE"), "votesync-base:3.15", "python:3.15-slim")):
         if subprocess.run(["docker", "image", "inspect", name], capture_output=True, check=False).returncode == 0:
             return name
     unavailable("no image with Python is on this machine: set VOTESYNC_BASE_IMAGE")

@@ -25,7 +25,7 @@ SUBORDINATE_IDS=300000:65536
 ADDRESS=10.78.0.1
 REGISTRY=registry.test:5000 # a test may listen there, and every engine pulls from it without TLS
 STATE=/run/machine
-IMAGE=${VOTESYNC_BASE_IMAGE:-votesync-base:bookworm-slim}
+IMAGE=${VOTESYNC_BASE_IMAGE:-votesync-base:3.15}
 PATH=$PATH:/usr/sbin:/sbin
 
 fail() {
