@@ -1,7 +1,5 @@
 """Writes the commit into packages that are built from a checkout, so that `votesync --version` can name it."""
 
-from __future__ import annotations
-
 import sys
 import tempfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """`python -m benchmarks NAME`: run one benchmark, keep its result, and put it into its page of docs."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 import tempfile

@@ -1,7 +1,5 @@
 """`votesync backup` beside `etcdctl snapshot save`, each while one client writes, and `votesync restore`."""
 
-from __future__ import annotations
-
 import contextlib
 import itertools
 import random

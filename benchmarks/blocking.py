@@ -1,7 +1,5 @@
 """Blocking clients for workers that do one thing after the other: gRPC calls, Redis commands."""
 
-from __future__ import annotations
-
 import socket
 
 from benchmarks.grpc_wire import Http2, greeting

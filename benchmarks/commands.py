@@ -1,7 +1,5 @@
 """How long the commands, `Cluster`, the library and the page of `live` take on a log that has been used."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

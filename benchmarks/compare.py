@@ -1,7 +1,5 @@
 """`compare`: every system in turn, several times over, so that a slow minute of the machine meets all of them."""
 
-from __future__ import annotations
-
 import shutil
 import tempfile
 import time

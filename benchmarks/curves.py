@@ -1,7 +1,5 @@
 """What votesync costs as the work grows: more nodes, longer messages, more sessions, a longer log."""
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Callable, Iterable, Mapping

@@ -1,7 +1,5 @@
 """`votesync up` and `down` on Docker, beside a current Docker Compose on the same file, and the cost of an idle cluster."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -5,8 +5,6 @@ packed once and answers are only counted. Strings are not Huffman-coded and no t
 the standards allow.
 """
 
-from __future__ import annotations
-
 import struct
 
 from node_runtime.load.bench_clients import BenchProtocolError

@@ -5,8 +5,6 @@ and the clients take turns, so that a slow phase of the machine affects all alik
 NATS stay with their server, so each repetition moves them on to the next one, except in the load that puts them at the leader.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

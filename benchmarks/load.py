@@ -1,7 +1,5 @@
 """Measures the rate against the load: with more and more text in flight, and with longer and longer calls of `append_all`."""
 
-from __future__ import annotations
-
 import time
 from itertools import product
 from pathlib import Path

@@ -3,8 +3,6 @@
 One thread logs records without a pause, to three local nodes or to a file.
 """
 
-from __future__ import annotations
-
 import logging
 import statistics
 import sys

@@ -1,7 +1,5 @@
 """What nodes gain from uvloop. Local nodes use it, and nodes on Docker use the event loop of asyncio."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import time

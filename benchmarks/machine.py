@@ -1,7 +1,5 @@
 """The machine that a benchmark ran on, in a few words. No names of hosts or directories."""
 
-from __future__ import annotations
-
 import importlib.metadata
 import os
 import platform

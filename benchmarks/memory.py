@@ -3,8 +3,6 @@
 It exits with 1 if a node exceeds a limit. Its files need 5 GB in the temporary directory.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import socket

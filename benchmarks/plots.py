@@ -1,7 +1,5 @@
 """Results -> SVG. The only importer of matplotlib, which the extra `bench` brings."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from statistics import median

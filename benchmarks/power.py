@@ -1,7 +1,5 @@
 """A disk that can lose its power: ext4 in an image file, mounted through a loop device. Needs Linux and root."""
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import os

@@ -1,7 +1,5 @@
 """The processes of a benchmark: started with their own logs, looked at through /proc, ended one by one by their ids."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 import socket

@@ -1,7 +1,5 @@
 """`python -m benchmarks.put_load`: one process that puts load on etcd members, and prints what came of it as one JSON line."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

@@ -5,8 +5,6 @@ standard input is a load to put on the log, and one JSON line answers. `in_fligh
 callback of one starts the next.
 """
 
-from __future__ import annotations
-
 import functools
 import importlib
 import json

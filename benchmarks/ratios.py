@@ -1,7 +1,5 @@
 """The ratios between the medians of votesync and of the other systems in one run. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 

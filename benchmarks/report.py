@@ -1,7 +1,5 @@
 """`report`: puts the newest results into their pages, between markers, and draws the plots."""
 
-from __future__ import annotations
-
 import os
 import re
 import statistics

@@ -5,8 +5,6 @@ message in flight each, so a round has five; or a thousand do, and the costs are
 functions that the nodes call, by stage; the frames that they send each other; and the system calls that they would make.
 """
 
-from __future__ import annotations
-
 import asyncio
 import gc
 import sys
@@ -67,7 +65,6 @@ OTHERS = {
     "log": "writes to the vote log",
 }
 SYSTEM_CALLS = [what for what in OTHERS if what != "frame"]
-INLINED = {"<listcomp>", "<setcomp>", "<dictcomp>"}  # functions of their own up to Python 3.11
 
 
 class RoleCost(NamedTuple):
@@ -86,7 +83,7 @@ class Profiler:
 
     def __call__(self, frame: FrameType, event: str, _: object) -> None:
         """For `sys.setprofile`."""
-        if event != "call" or frame.f_code.co_name in INLINED:
+        if event != "call":
             return
         caller: FrameType | None = frame
         while caller is not None:

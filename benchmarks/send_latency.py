@@ -1,7 +1,5 @@
 """How long a line takes through a running `votesync send`: over the network, and through `docker exec`."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Single figures of votesync: the time and the memory of one command, and how long a fail-over takes."""
 
-from __future__ import annotations
-
 import subprocess
 import time
 from collections.abc import Mapping, Sequence

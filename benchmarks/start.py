@@ -1,7 +1,5 @@
 """How long a node takes to start if each round of its log has one message. Such a log is the slowest to replay."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from benchmarks.store import Result, fact, say

@@ -1,7 +1,5 @@
 """Medians and spreads of a few repetitions. Pure."""
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Callable, Sequence
 from typing import NamedTuple

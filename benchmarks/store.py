@@ -1,7 +1,5 @@
 """Results, as they come and in their files: `benchmarks/results/NAME.json`, one a benchmark, the newest run only."""
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """Results -> Markdown. Pure."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from statistics import mean, median
 from typing import Any

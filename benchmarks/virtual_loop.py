@@ -5,8 +5,6 @@ that calls for without another wait. Nothing takes time but connections (`LATENC
 no two messages arrive at once) and what a callback says that it took (`Loop.spend`).
 """
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import math

@@ -1,7 +1,5 @@
 """What `votesync top` and `votesync live` cost the cluster that they show: its clients' rate with and without."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -4,8 +4,6 @@ Arguments are one JSON object: `begin` (monotonic nanoseconds), `seconds`, `size
 works from its start on, counts from `begin`, and prints a JSON line.
 """
 
-from __future__ import annotations
-
 import fcntl
 import json
 import os

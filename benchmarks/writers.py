@@ -4,8 +4,6 @@ Each way is measured undisturbed, with one writer that is killed halfway, and wi
 the lines count whose call has returned; the others have to write all of theirs, however long they wait for the dead one.
 """
 
-from __future__ import annotations
-
 import contextlib
 import fcntl
 import logging

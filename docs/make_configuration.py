@@ -4,8 +4,6 @@ The options are those of `--help`, and the tuning variables are the fields of `T
 answers to an invalid value. The other variables are described here, and tests/test_configuration.py checks them.
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 import textwrap

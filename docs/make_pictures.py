@@ -8,8 +8,6 @@ It runs `votesync` in a directory of its own and draws what came out, unaltered.
 leader's death, and `report.png` is the top of the report of a short lecture.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import fcntl

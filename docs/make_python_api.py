@@ -3,8 +3,6 @@
 The tables at the top of that page are written by hand, and decide which names are public. The rest of the page is generated.
 """
 
-from __future__ import annotations
-
 import ast
 import copy
 import importlib

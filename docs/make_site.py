@@ -5,8 +5,6 @@ file or a directory gets a page that shows it. The navigation follows the sectio
 we change about the theme: its search, and the layout of code and tables.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -70,7 +70,7 @@ class Run(NamedTuple):
     note: str = ""
 
     @classmethod
-    def without_result(cls, error: Exception) -> "Run":
+    def without_result(cls, error: Exception) -> Run:
         return cls({"verdict": NOT_GRADED, "reason": "", "sentence": f"Not graded: {error}", "answers": []})
 
 

@@ -7,8 +7,6 @@ Kill the node that it speaks to: it goes on through the next one.
 With `--history shared_data/history` it writes down what it sends and is told, and `votesync verify` judges that too.
 """
 
-from __future__ import annotations
-
 import argparse
 import itertools
 import json

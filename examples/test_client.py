@@ -4,8 +4,6 @@ Each test that has an argument `votesync` gets a fresh cluster, and fails if the
 program in any language. This one is client.py, next to this file.
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 from pathlib import Path

@@ -20,6 +20,4 @@ and `supervisor` are the other programs in the node's image.
 projects that it generates.
 """
 
-from __future__ import annotations
-
 __version__ = "0.22.0"

@@ -4,8 +4,6 @@
 and `supervise` the parent process of a service on another host.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 

@@ -3,8 +3,6 @@
 It only reads the core's state. A request that changes something becomes an input of the core's next step.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from functools import partial

@@ -4,8 +4,6 @@ Ticks are integer microseconds of the monotonic clock. They never decrease: afte
 length of the skew, but for at most two seconds, and then continue from the same value.
 """
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable
 

@@ -4,8 +4,6 @@ Exit codes: 0 stopped by a signal; 2 invalid environment variable; 4 a problem w
 disk; 1 any other error that makes it unsafe or pointless to continue. One line on stderr gives the reason.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import gc

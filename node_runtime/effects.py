@@ -3,8 +3,6 @@
 `Executor` uses no socket, event loop or clock directly, so the daemon's driver (`node`) and the simulator share it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from functools import partial
 from typing import Any, Protocol

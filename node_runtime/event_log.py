@@ -1,7 +1,5 @@
 """Collects a node's events, gives each its time and line number, and writes them to the vote log."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 from typing import Any

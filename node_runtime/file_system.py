@@ -3,8 +3,6 @@
 docs/reference/platforms.md lists the calls that votesync needs. Every other call is made inside `ignore_refusal`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

@@ -5,8 +5,6 @@ nodes, with which a new cluster has to start, as in a clone of the project. A no
 disk whether it joins the old cluster or founds a new one, so the nodes record their choice beside their marker files.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from dataclasses import replace
@@ -49,7 +47,7 @@ def list_first_members(data_dir: str) -> frozenset[int]:
     """Return the first members that a journal names. Empty if it names none or cannot be read, which its node reports."""
     try:
         return read_initial_members(OsStorage(), data_dir)
-    except (OSError, JournalError):
+    except OSError, JournalError:
         return frozenset()
 
 

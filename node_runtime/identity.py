@@ -5,8 +5,6 @@ name of an empty file in the directory `<inode>.identity`. `<inode>` is the inod
 when a project is moved, and changes when it is copied, so the nodes of a copy find no record and choose a new identity.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Writes the vote log to a file descriptor without ever blocking the node (invariant 70)."""
 
-from __future__ import annotations
-
 import os
 import select
 import stat

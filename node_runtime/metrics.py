@@ -1,7 +1,5 @@
 """Renders the response to /metrics: the values worth alerting on, as OpenMetrics text (docs/guides/monitoring.md)."""
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from itertools import accumulate

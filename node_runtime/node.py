@@ -5,8 +5,6 @@ fsync, send, write, answer. Results from the disk go back to the core until noth
 event loop, so a node that is stuck on its disk also stops sending heartbeats (invariant 33).
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable, Iterable

@@ -12,8 +12,6 @@ A node holds two locks, because a file can change its name and a name can change
   alone. The offset of the byte says which node holds it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import threading

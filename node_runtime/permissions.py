@@ -3,8 +3,6 @@
 These functions only take permissions away. Where the file system or the owner of a file refuses that, nothing changes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import stat

@@ -3,8 +3,6 @@
 Platform-specific modules are imported inside the functions, so this module can be imported everywhere.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import os

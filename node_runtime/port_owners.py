@@ -1,7 +1,5 @@
 """Reads which project of the local engine has last reserved a port of this machine."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -4,8 +4,6 @@ It opens neither the journal nor the peer port, so it decides nothing that it co
 the other cluster stops, because that cluster would then find its file changed.
 """
 
-from __future__ import annotations
-
 import asyncio
 import os
 from collections.abc import Callable

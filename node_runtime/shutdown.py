@@ -1,7 +1,5 @@
 """Shutdown of a server process, on a signal or on an uncaught error in any of its tasks (invariant 54)."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 from typing import Any

@@ -5,8 +5,6 @@ as root. This program starts as root, gives those directories to the owner of th
 privileges, and replaces itself with the command.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys
@@ -67,7 +65,7 @@ def _is_owner_unmapped(project: Path) -> bool:
         uid_map = Path("/proc/self/uid_map").read_text("ascii")
         overflow_uid = int(Path("/proc/sys/kernel/overflowuid").read_text("ascii"))
         uid = find_owner(project)[0] if os.path.exists(project / "node_runtime") else project.stat().st_uid
-    except (FileNotFoundError, PermissionError):  # a kernel without user namespaces, or a `user` in the compose file
+    except FileNotFoundError, PermissionError:  # a kernel without user namespaces, or a `user` in the compose file
         return False
     return is_unmapped(uid, uid_map, overflow_uid) and not gives_new_files_to(project, uid)
 

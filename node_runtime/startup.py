@@ -1,7 +1,5 @@
 """Builds a node's core from the files on its disk. The daemon and the simulator both start nodes this way."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Sequence
 

@@ -4,8 +4,6 @@
 rounds, terms that a node adopted silently, membership changes, and followers that do not keep up with the leader.
 """
 
-from __future__ import annotations
-
 import math
 from bisect import bisect_left
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The paths in a project's `.votesync`. No other module spells them out. Stored projects rely on them, so they never change."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from node_runtime.protocol.layout import STATE_DIR_NAME, STATE_NAME

@@ -3,8 +3,6 @@
 They are those of `votesync tail --plain`, but shorter for a round. Only the leader knows enough to tell of the rounds.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable, Iterator
@@ -54,7 +52,7 @@ class Narrator:
         """Return the sentences for the next event. Most events have none."""
         try:
             return list(self._describe_event(row))
-        except (AttributeError, KeyError, TypeError, ValueError):
+        except AttributeError, KeyError, TypeError, ValueError:
             # An edited node has logged an event that does not match its declaration. That must not stop the node.
             return list(self._describe_event(votelog.convert_to_note(row)))
 

@@ -4,8 +4,6 @@ A certificate names a cluster, a role and an id, not an address. It never expire
 cluster, not a clock. All certificates are signed by one authority, which `votesync up` creates.
 """
 
-from __future__ import annotations
-
 import hashlib
 import hmac
 import os

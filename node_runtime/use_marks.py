@@ -5,8 +5,6 @@ Once a node knows that this repair is done, it creates an empty file beside the 
 fsyncs the file, and removes its mark and those of dead nodes. So the file is whole while a mark is locked, or if there is none.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The `Entry` that readers get, the conversion of the file's bytes to entries, and the errors of reading."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta

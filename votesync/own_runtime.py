@@ -4,8 +4,6 @@ A standalone project has a package of that name, perhaps of an older version or 
 imports that one. It keeps doing so. Only votesync's own modules then get the installed package, under another name.
 """
 
-from __future__ import annotations
-
 import builtins
 import os
 import sys

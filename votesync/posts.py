@@ -1,7 +1,5 @@
 """What `post` returns: a future for threads, and one for asyncio. Both note when the program has seen their result."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Callable, Generator

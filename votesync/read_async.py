@@ -1,7 +1,5 @@
 """Reads the log with asyncio."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import ssl
@@ -21,7 +19,7 @@ from votesync.read_blocking import RECEIVE_SIZE, execute_locally, start_read
 from votesync.read_cursor import Cursor
 
 
-class AsyncReader(AsyncGenerator[Entry, None]):
+class AsyncReader(AsyncGenerator[Entry]):
     """Iterates over the entries from `cursor` on, in log order. With `follow`, it joins `followers` and waits for new ones.
 
     A generator would end when one wait for its next entry is cancelled. Here a task waits, and the next call takes it over.
@@ -82,11 +80,11 @@ class AsyncReader(AsyncGenerator[Entry, None]):
         return task
 
 
-async def _fetch_chunk(chunks: AsyncGenerator[bytes, None]) -> bytes | None:
+async def _fetch_chunk(chunks: AsyncGenerator[bytes]) -> bytes | None:
     return await anext(chunks, None)
 
 
-async def _read_chunks(locator: Locator, cursor: Cursor, *, follow: bool, timeout: float) -> AsyncGenerator[bytes, None]:
+async def _read_chunks(locator: Locator, cursor: Cursor, *, follow: bool, timeout: float) -> AsyncGenerator[bytes]:
     steps = start_read(cursor, follow=follow, timeout=timeout)
     result: object = None
     with closing(_Driver(locator)) as driver:

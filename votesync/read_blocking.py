@@ -1,7 +1,5 @@
 """Reads the log without an event loop, over the same kind of connection as a blocking writer."""
 
-from __future__ import annotations
-
 import secrets
 import time
 from collections.abc import Generator
@@ -24,7 +22,7 @@ RECEIVE_SIZE = 64 * 1024
 
 def read_entries(
     locator: Locator, followers: WeakSet[Cursor], cursor: Cursor, *, follow: bool, timeout: float
-) -> Generator[Entry, None, None]:
+) -> Generator[Entry]:
     """Iterate over the entries from `cursor` on. With `follow`, wait for new ones until `followers` is cleared.
 
     Raises: see `Read.run`.
@@ -52,7 +50,7 @@ def read_original(locator: Locator, repeat: Entry, timeout: float) -> Entry:
     return repeat._replace(offset=None)  # or else its cursor would not match the file
 
 
-def read_chunks(locator: Locator, cursor: Cursor, *, follow: bool, timeout: float) -> Generator[bytes, None, None]:
+def read_chunks(locator: Locator, cursor: Cursor, *, follow: bool, timeout: float) -> Generator[bytes]:
     """Yield the bytes of the log from `cursor` on. While nothing arrives, yield an empty chunk periodically."""
     steps = start_read(cursor, follow=follow, timeout=timeout)
     result: object = None

@@ -5,8 +5,6 @@ content does: each message has its session and its time in microseconds. So a re
 and reads them again whenever it opens a connection or a file.
 """
 
-from __future__ import annotations
-
 import re
 
 from votesync.entries import Entry, EntryParser, LogReplaced

@@ -1,7 +1,5 @@
 """Reads the file of a cluster on this machine, without its nodes."""
 
-from __future__ import annotations
-
 import re
 from pathlib import Path
 

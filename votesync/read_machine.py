@@ -4,8 +4,6 @@
 result. The result of an action on a connection may be an error.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import ssl
@@ -13,7 +11,7 @@ from collections.abc import Callable, Generator
 from dataclasses import dataclass
 from enum import Enum, auto
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from node_runtime.client.credentials import Access, Credentials
 from node_runtime.client.places import ClusterLocation
@@ -92,8 +90,7 @@ class Deliver:
 
 
 Action = Locate | Connect | Receive | Disconnect | ReadFile | Sleep | Deliver
-_Result = TypeVar("_Result")
-Steps = Generator[Action, Any, _Result]
+type Steps[Result] = Generator[Action, Any, Result]
 
 
 class FailureCause(Enum):
@@ -272,7 +269,7 @@ class Read:
         """
         try:
             reply = json.loads(line)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             reply = None
         if not isinstance(reply, dict):
             raise NodeFailed(FailureCause.UNREACHABLE, "not a votesync node")

@@ -1,7 +1,5 @@
 """Turns the text of a log record into a message: one line of at most `MAX_MESSAGE` bytes."""
 
-from __future__ import annotations
-
 import json
 import re
 
@@ -41,7 +39,7 @@ def _is_json(text: str) -> bool:
         return False
     try:
         json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return True
 

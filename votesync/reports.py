@@ -1,7 +1,5 @@
 """How the library tells its user of lost messages and of warnings, also where `logging` leads back into the library."""
 
-from __future__ import annotations
-
 import contextlib
 import io
 import logging

@@ -1,7 +1,5 @@
 """Turns the arguments that `votesync.open` and `LogHandler` share into the settings of a writer."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

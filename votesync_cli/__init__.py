@@ -22,8 +22,6 @@ For example, `commands/up` calls `operations/up`. That reads the file with `clus
 `errors`, `result` and `global_options` have the values that all commands use.
 """
 
-from __future__ import annotations
-
 from votesync.own_runtime import add_finder_if_hidden  # before any module imports `node_runtime`
 
 TYPE_CHECKING = False  # not from `typing`: Ctrl-C during that import would come before `__main__` can handle it

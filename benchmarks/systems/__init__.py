@@ -1,7 +1,5 @@
 """The systems that are measured side by side: `ALL`, in the order of the table."""
 
-from __future__ import annotations
-
 from benchmarks.systems.base import System
 from benchmarks.systems.etcd import EtcdLock, EtcdPuts
 from benchmarks.systems.limits import LIMITS

@@ -1,7 +1,5 @@
 """What a measured system is, and what is measured of it."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import subprocess

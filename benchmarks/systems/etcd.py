@@ -5,8 +5,6 @@ against it. The lock is etcd's own service `v3lock`, which runs the recipe of it
 the store.
 """
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """What the machine itself can do: nobody who keeps the same promises is faster than some of these."""
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Iterator, Mapping
 from pathlib import Path

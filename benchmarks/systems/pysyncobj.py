@@ -3,8 +3,6 @@
 Its journal is a mapped file that it never fsyncs. `synced` does, as all others here do: that is the fair comparison.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib.metadata
 import importlib.util

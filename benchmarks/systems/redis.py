@@ -1,7 +1,5 @@
 """Redis as a lock: `SET NX PX`, append to a shared file with fdatasync, delete. One server, `appendfsync always`."""
 
-from __future__ import annotations
-
 import contextlib
 import shutil
 import subprocess

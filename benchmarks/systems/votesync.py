@@ -1,7 +1,5 @@
 """Votesync: nodes as the local engine runs them (the same program, environment and files), and load through the client port."""
 
-from __future__ import annotations
-
 import contextlib
 import importlib.util
 import json

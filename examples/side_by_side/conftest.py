@@ -1,7 +1,5 @@
 """Tests that run side by side write one log: `pytest -n 4` here, next to `votesync up`, then `votesync file --messages`."""
 
-from __future__ import annotations
-
 import logging
 import os
 

@@ -1,7 +1,5 @@
 """Tests of a program that logs."""
 
-from __future__ import annotations
-
 import logging
 
 import pytest

@@ -4,8 +4,6 @@ The newest rounds come from memory. For older bytes, a checkpoint has the hashes
 the ranges after it. A range is hashed once. From then on, the checksums of its pieces show that it has not changed.
 """
 
-from __future__ import annotations
-
 import hashlib
 import zlib
 from array import array

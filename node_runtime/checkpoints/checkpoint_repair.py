@@ -1,7 +1,5 @@
 """Scrubs the checkpoints on disk in the background, and restores the exact bytes of a damaged one (invariant 108)."""
 
-from __future__ import annotations
-
 import hashlib
 
 from node_runtime.checkpoints.creation import recreate_checkpoint, report_checkpoint

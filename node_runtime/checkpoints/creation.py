@@ -12,8 +12,6 @@ The functions that return a `Task` are generators that run between the steps of 
 possible, and IDLE when they have to wait.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator
 from itertools import repeat

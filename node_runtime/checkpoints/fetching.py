@@ -3,8 +3,6 @@
 A range of the file is written only after all of it has matched its hash, so a copy never contains a byte that was not decided.
 """
 
-from __future__ import annotations
-
 import hashlib
 
 from node_runtime.checkpoints.task import CHUNK_BYTES, SECOND, Task, TaskContext, TaskState, split_range

@@ -4,8 +4,6 @@ Only decided rounds are replaced, and only by rounds that lead to a digest which
 the log, whatever a peer sends.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import NamedTuple
 

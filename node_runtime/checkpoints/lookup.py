@@ -8,8 +8,6 @@ A client of the text protocol can write any session's name into its block. Such 
 wrong, so that another message is compared, and the client gets `conflict` instead of an acknowledgement.
 """
 
-from __future__ import annotations
-
 import hashlib
 from array import array
 from bisect import bisect_left

@@ -1,7 +1,5 @@
 """Runs the background tasks. Each one advances a little whenever the core asks, and restarts when it ends or fails."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 
 from node_runtime import platform

@@ -1,11 +1,9 @@
 """What all background tasks share. A task is a generator that yields after every few milliseconds of work."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass
 from enum import Enum
-from typing import Any, TypeVar
+from typing import Any
 
 from node_runtime.core.state import CoreState
 from node_runtime.core.steps import Damage, DamageFound, DamageRepaired, Input
@@ -24,8 +22,7 @@ class TaskState(Enum):
     IDLE = "waits for rounds, a reply or a timer"
 
 
-Result = TypeVar("Result")
-Task = Generator[TaskState, None, Result]
+type Task[Result] = Generator[TaskState, None, Result]
 
 
 @dataclass(frozen=True)

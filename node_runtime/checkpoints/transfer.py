@@ -3,8 +3,6 @@
 Any member serves chunks, on the connection for bulk data. This module does not verify them: its callers check the hashes.
 """
 
-from __future__ import annotations
-
 from itertools import islice
 
 from node_runtime.checkpoints.task import CHUNK_BYTES, SECOND, Task, TaskContext, TaskState, split_range

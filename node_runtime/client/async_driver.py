@@ -1,7 +1,5 @@
 """The asyncio driver of a session: opens the connections that the session wants, and passes bytes and time to it."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math
@@ -97,7 +95,7 @@ class _Connection(asyncio.Protocol):
         host = None if tls is None else self._link.address.host
         try:
             transport, _ = await self._loop.create_connection(lambda: self, sock=sock, ssl=tls, server_hostname=host)
-        except (asyncio.CancelledError, GeneratorExit):
+        except asyncio.CancelledError, GeneratorExit:
             # uvloop closes the descriptor itself. Up to 0.22.1, it does not tell the socket after a cancellation, so the socket
             # would later close another file that has got the same number.
             if isinstance(self._loop, getattr(sys.modules.get("uvloop"), "Loop", ())):
@@ -144,7 +142,7 @@ class AsyncDriver:
         self._credentials = credentials
         self._connections: dict[Link, _Connection] = {}
         self._lookups = Lookups()
-        self._lifetime: AsyncGenerator[None, None] | None = None  # while the driver runs
+        self._lifetime: AsyncGenerator[None] | None = None  # while the driver runs
         self._timer: asyncio.TimerHandle | threading.Timer | None = None
         self._timer_at = math.inf
         self._is_pump_scheduled = False
@@ -186,7 +184,7 @@ class AsyncDriver:
         _step_generator(self._lifetime)
         self._pump_soon()
 
-    async def _run_until_loop_ends(self) -> AsyncGenerator[None, None]:
+    async def _run_until_loop_ends(self) -> AsyncGenerator[None]:
         """`asyncio.run` closes asynchronous generators after all tasks have ended, so their `finally` blocks can still send."""
         try:
             yield
@@ -295,7 +293,7 @@ async def _connect_socket(found: Any) -> socket.socket:
         return sock
 
 
-def _step_generator(generator: AsyncGenerator[None, None]) -> None:
+def _step_generator(generator: AsyncGenerator[None]) -> None:
     """Run a generator to its next `yield` or its end. It must not wait on the way."""
     with contextlib.suppress(StopIteration, StopAsyncIteration):
         generator.asend(None).send(None)

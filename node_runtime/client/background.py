@@ -3,8 +3,6 @@
 These threads must import nothing: a process that is forked meanwhile would keep a half-imported module.
 """
 
-from __future__ import annotations
-
 import _thread
 import contextlib
 import encodings.ascii
@@ -15,11 +13,8 @@ import queue
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from typing import Generic, TypeVar
 
 from node_runtime.client.stored_errors import drop_frames
-
-T = TypeVar("T")
 
 # How long a closing log or an exiting program waits for its posts and its last log records. `docker stop` kills the program
 # after ten seconds, and the report of a loss has to come before that.
@@ -52,19 +47,14 @@ def start_thread(target: Callable[[], None]) -> bool:
     `threading.Thread.start` would wait for the thread. Under gevent, that fails in a signal handler, and elsewhere lets other
     greenlets run while the caller holds the lock of a log handler.
     """
-    if sys.is_finalizing() or _is_uwsgi_master() or not _allows_daemon_threads():
+    # An isolated subinterpreter allows no daemon threads. It is freed without waiting for them, which crashes the process.
+    if sys.is_finalizing() or _is_uwsgi_master() or not _thread.daemon_threads_allowed():
         return False
     try:
         _thread.start_new_thread(target, ())
-    except RuntimeError:  # Python 3.12 and later start no thread while the program ends
+    except RuntimeError:  # Python starts no thread while the program ends
         return False
     return True
-
-
-def _allows_daemon_threads() -> bool:
-    """Return False in an isolated subinterpreter. It is freed without waiting for such a thread, which crashes the process."""
-    is_allowed = getattr(_thread, "daemon_threads_allowed", None)  # since Python 3.12
-    return is_allowed is None or bool(is_allowed())
 
 
 def _is_uwsgi_master() -> bool:
@@ -75,7 +65,7 @@ def _is_uwsgi_master() -> bool:
     return bool(uwsgi.worker_id() == 0 and uwsgi.mule_id() == 0)
 
 
-class Job(Generic[T]):
+class Job[T]:
     """Calls a function that has no timeout, such as a name lookup, in a thread, or directly if none can be started."""
 
     def __init__(self, function: Callable[[], T]) -> None:

@@ -1,7 +1,5 @@
 """The calls that a program makes on a log, as the writer queues them, and their results. No I/O."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 

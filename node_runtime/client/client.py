@@ -3,8 +3,6 @@
 A message without an acknowledgement may still be written, so its outcome is unknown, never "failed" (invariant 37).
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import logging

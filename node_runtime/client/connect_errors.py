@@ -1,7 +1,5 @@
 """Interprets the errors with which opening a connection fails, for both drivers."""
 
-from __future__ import annotations
-
 import ssl
 
 from node_runtime.client.obstacles import SHORTAGE, WRONG_AUTHORITY, Obstacle

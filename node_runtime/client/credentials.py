@@ -1,7 +1,5 @@
 """A client's credentials for nodes that other machines can reach: the cluster's certificate authority, and tokens."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import ssl

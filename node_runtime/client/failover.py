@@ -1,7 +1,5 @@
 """Chooses the node that a session talks to, and decides when to try another one. No I/O: times are arguments."""
 
-from __future__ import annotations
-
 import json
 import math
 from collections.abc import Sequence
@@ -61,7 +59,7 @@ class Link:
         for line in lines:
             try:
                 reply, _ = _scan_json(line.decode(), 0)
-            except (ValueError, RecursionError, StopIteration):
+            except ValueError, RecursionError, StopIteration:
                 reply = None
             replies.append(reply if isinstance(reply, dict) else {})
         return replies

@@ -14,8 +14,6 @@ resumes; the later event counts. `begin`, `ok`, `fail` and `done` also have `lin
 which `verify` knows that no line before them is missing.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import math
@@ -262,7 +260,7 @@ def read_events(lines: Iterable[bytes]) -> Iterator[dict[str, Any]]:
     for line in lines:
         try:
             event = json.loads(line)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             continue
         if isinstance(event, dict):
             yield event

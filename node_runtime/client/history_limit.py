@@ -1,7 +1,5 @@
 """Cuts off the older half of a history that has grown too long. `verify` then says nothing about those messages."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

@@ -1,7 +1,5 @@
 """Looks up the host names of nodes in threads. A lookup may take longer than the connection attempt that started it."""
 
-from __future__ import annotations
-
 import socket
 from collections.abc import Iterable, Sequence
 from functools import partial

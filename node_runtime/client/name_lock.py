@@ -1,7 +1,5 @@
 """The lock that reserves a session's name, and with it its history, for one writer on this machine."""
 
-from __future__ import annotations
-
 import contextlib
 import os
 from pathlib import Path

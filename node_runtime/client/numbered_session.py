@@ -5,8 +5,6 @@ history learns exactly which attempt was written, and a `conflict` means that th
 taken is a *repeat*. Sending it cannot write anything, so it is not recorded, and the node compares only its text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from node_runtime.client.failover import HelloReply, Link

@@ -1,7 +1,5 @@
 """Why no node serves a session, for the errors and warnings that a program gets. No I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from typing import NamedTuple
 

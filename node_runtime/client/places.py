@@ -1,7 +1,5 @@
 """Finds the cluster that a program writes to, from a project directory, an access file or addresses."""
 
-from __future__ import annotations
-
 import contextlib
 import glob  # noqa: F401  # pathlib would import it at its first use, which a fork can interrupt
 import json
@@ -163,7 +161,7 @@ def _read_local_engine_state(path: Path) -> ClusterLocation | None:
         if credentials.token is not None:
             credentials = credentials._replace(read_token=find_read_token(nodes[0]["CLIENT_TOKEN_FILE"]))
         access = Access(nodes[0]["CLUSTER"], tuple(sorted(addresses.items())), credentials)
-    except (OSError, ValueError, KeyError, TypeError, AttributeError, IndexError, NodeError):
+    except OSError, ValueError, KeyError, TypeError, AttributeError, IndexError, NodeError:
         return None  # it is being written, or of another version
     return ClusterLocation(access, Path(shared_dirs.pop(), "output.txt"), Path(str(shared_dir(nodes[0])), HISTORY_DIR))
 
@@ -203,7 +201,7 @@ def _ask_cli(path: Path) -> ClusterLocation:
     try:
         fields = json.loads(process.stdout.rstrip().rpartition("\n")[2])  # a `sitecustomize` may have printed something
         access = parse_access(fields)
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         _, _, reason = process.stderr.rpartition("votesync: ")  # progress lines may precede the error
         raise NoClusterError(" ".join(reason.split()) or f"no cluster in {path}") from None
     output = Path(fields["output"]) if fields.get("output") else None

@@ -1,7 +1,5 @@
 """Sessions that write nothing, but ask the nodes one question. A driver runs them until there is an `answer`. No I/O."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from node_runtime.client.failover import CONNECT_TIMEOUT_S, HelloReply, Link

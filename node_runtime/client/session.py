@@ -14,8 +14,6 @@ A driver keeps a connection open for each of `failover.links`, reports `connecte
 `failover.wake_at`, and sends what `outgoing` returns. Times are seconds of the monotonic clock.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Iterable, Sequence

@@ -1,7 +1,5 @@
 """The sockets of a session or a read that is driven without an event loop. Only `wait` blocks, and gevent can patch it."""
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import math

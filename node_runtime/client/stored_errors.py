@@ -4,23 +4,18 @@ An error refers to the frames that it has passed. If one of them refers to the o
 collector can free their messages and sockets. So an error is stored without frames, and a copy of it is raised.
 """
 
-from __future__ import annotations
-
 import copy
-from typing import TypeVar
 
 from node_runtime.errors import NodeError
 
-E = TypeVar("E", bound=BaseException)
 
-
-def drop_frames(error: E) -> E:
+def drop_frames[E: BaseException](error: E) -> E:
     """Remove the traceback and the chained errors from an error, and return it."""
     error.__cause__ = None
     error.__context__ = None
     return error.with_traceback(None)
 
 
-def copy_error(error: E) -> E:
+def copy_error[E: BaseException](error: E) -> E:
     """Return what to raise in place of a stored error. An unexpected error is returned itself, with its traceback."""
     return copy.copy(drop_frames(error)) if isinstance(error, NodeError | OSError | UnicodeError) else error

@@ -7,8 +7,6 @@ No pattern of calls and refusals postpones that search for ever (invariant 120).
 session moves the time of the next one, and a call fails for its credentials only after they were looked up again.
 """
 
-from __future__ import annotations
-
 import contextlib
 import heapq
 import logging

@@ -1,7 +1,5 @@
 """The answers that a node gives its clients, and the queue that collects them during a step."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from itertools import groupby, repeat

@@ -4,8 +4,6 @@ A checkpoint is Raft's snapshot (section 7 of the paper; docs/guides/checkpoints
 Writing, transferring and verifying checkpoints is slow file work, which `node_runtime.checkpoints` does in background tasks.
 """
 
-from __future__ import annotations
-
 from node_runtime.core import members, settlement
 from node_runtime.core.state import CoreState, FileState, Follower, Leader, Watermarks
 from node_runtime.core.steps import CatchUp, CheckCopy, Checkpointed, CopyChecked, Fetched, Received, ResumeTasks

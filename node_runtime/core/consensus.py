@@ -5,8 +5,6 @@ daemon and the simulator can drive the same code. This module passes each input 
 then does the work that is due at the end of a step.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections.abc import Callable, Iterable
 from itertools import accumulate, islice

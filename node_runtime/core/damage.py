@@ -4,8 +4,6 @@ The background tasks in `node_runtime.checkpoints` find and repair it. Damage to
 it still knows the end of its log, which is all that an election compares.
 """
 
-from __future__ import annotations
-
 from node_runtime.core.state import CoreState
 from node_runtime.core.steps import FILE, JOURNAL, Damage, DamageFound, DamageRepaired
 

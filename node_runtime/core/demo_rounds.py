@@ -3,8 +3,6 @@
 Other messages do not wait for them, as they would with a longer round window.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 from node_runtime.protocol.blocks import DemoBlock

@@ -10,8 +10,6 @@ a leader has refilled its log (invariant 21).
 Both ends log each request and each answer, so that the page can draw an election without guessing. `repeats` limits that.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from node_runtime.core import members

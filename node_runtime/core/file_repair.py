@@ -9,8 +9,6 @@ never reached the disk, and it reports the failure only once per descriptor (inv
 A disk error does not end the process. The node retries with exponential backoff, and a leader steps down if the errors persist.
 """
 
-from __future__ import annotations
-
 from node_runtime.core import damage
 from node_runtime.core.election import resign
 from node_runtime.core.rounds import turn_bytes

@@ -4,8 +4,6 @@
 see the leader's disk or connections, so it goes by their effect: the rounds that it knows of must reach its file in time.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from node_runtime.core.file_repair import describe_file

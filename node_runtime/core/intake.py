@@ -8,8 +8,6 @@ This module takes messages in and times them out. `settlement` removes them once
 what the clients are told.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import groupby, repeat

@@ -1,7 +1,5 @@
 """A histogram of how long messages take from being proposed to being in the file. The leader updates it once per round."""
 
-from __future__ import annotations
-
 from bisect import bisect_left
 from dataclasses import dataclass, field
 

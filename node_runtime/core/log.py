@@ -3,8 +3,6 @@
 Only recent rounds are kept in memory. Older ones are read back from the journal, through a function that the driver provides.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Sequence

@@ -8,8 +8,6 @@ A voter is identified by its node id and by the id of its journal. A node that h
 must not count as the voter that it was (invariant 76).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from node_runtime.core.quorum import majority, reached_by_majority

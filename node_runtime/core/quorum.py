@@ -1,7 +1,5 @@
 """Majorities. They are always majorities of the configured voters, never of those that are connected (invariant 18)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 

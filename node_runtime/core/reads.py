@@ -9,8 +9,6 @@ This is Raft's read index (thesis section 6.4), which needs no lease and no cloc
 A node has one request in flight at a time. The next one serves all clients that asked in the meantime.
 """
 
-from __future__ import annotations
-
 from node_runtime.core import turns
 from node_runtime.core.answers import ReadResult, Refused
 from node_runtime.core.intake import Intake

@@ -4,8 +4,6 @@ A node that is cut off asks for pre-votes about twice a second, for as long as t
 each time. The first few of these events tell what is going on. After that, one per minute tells that it still is.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable
 from dataclasses import dataclass
 

@@ -5,8 +5,6 @@ is one difference: logs are matched by the digest of a round instead of its term
 so equal digests mean equal logs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from operator import attrgetter

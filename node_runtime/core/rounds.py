@@ -6,8 +6,6 @@ messages of a session: a message that would sort before its predecessor waits fo
 These functions see every message, so they use `map` and `itertools`, which loop in C, instead of `for`.
 """
 
-from __future__ import annotations
-
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
@@ -218,7 +216,7 @@ def is_sorted(round_: Round) -> bool:
 
 def _is_ascending(keys: Sequence[Any]) -> bool:
     """Return True if no key is less than the one before it."""
-    return all(map(le, keys, islice(keys, 1, None)))
+    return all(map(le, keys, islice(keys, 1, None), strict=False))
 
 
 def turns_of(round_: Round) -> tuple[Turn, ...]:

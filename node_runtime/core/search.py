@@ -12,8 +12,6 @@ round that is too late. The log is then scanned backwards from that round, in se
 A search that reaches the base of a compacted log continues in the file (`checkpoints/lookup`).
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left
 from collections import defaultdict, deque

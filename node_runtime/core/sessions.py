@@ -7,8 +7,6 @@ No session is ever forgotten, because a late retry would then be written twice. 
 since only recently active ones are Python objects. Each of the others takes `ENTRY_BYTES`.
 """
 
-from __future__ import annotations
-
 from array import array
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator

@@ -6,8 +6,6 @@ number, and the message is refused as a conflict (invariant 58).
 Every message passes through these functions. For speed, they prefer `map` and `itertools`, whose loops run in C.
 """
 
-from __future__ import annotations
-
 from collections import defaultdict
 from itertools import accumulate, compress, repeat
 

@@ -4,8 +4,6 @@ Each role is a class of its own, so that a follower cannot hold a leader's data.
 the driver passes in; the core never reads a clock (invariant 48). Fields that end in `_at` are ticks.
 """
 
-from __future__ import annotations
-
 from collections import Counter, deque
 from collections.abc import Callable
 from dataclasses import dataclass, field

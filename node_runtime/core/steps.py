@@ -4,8 +4,6 @@ The core does no I/O. It lists what has to be done in an `Output`; the driver do
 later step. Durations are in ticks (microseconds).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from functools import partial

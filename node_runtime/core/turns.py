@@ -11,8 +11,6 @@ If each node has its own copy of the file, a turn also lets its writer write eve
 lets all nodes write the round (invariant 71).
 """
 
-from __future__ import annotations
-
 from operator import attrgetter
 
 from node_runtime.core import file_repair, settlement

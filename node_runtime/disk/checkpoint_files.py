@@ -8,8 +8,6 @@ atomically makes it the start of the log (invariant 92). Older files may then be
 No other node sees it and no checkpoint is made from it, so checkpoints stay identical on all nodes (invariant 107).
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from bisect import bisect_left

@@ -1,7 +1,5 @@
 """A node's data directory. Only one process may use it, and it has both a state file and a journal, or neither."""
 
-from __future__ import annotations
-
 from node_runtime.disk.frames import JournalOwner
 from node_runtime.disk.replay import list_segments
 from node_runtime.disk.state_file import StateFile

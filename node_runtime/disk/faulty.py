@@ -1,7 +1,5 @@
 """A node's disks, with support for the injected faults `fsync` and `eio`."""
 
-from __future__ import annotations
-
 import os
 import time
 from errno import EIO

@@ -5,8 +5,6 @@ from another journal is invalid. A length is checked against the rest of the seg
 (invariant 19).
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from collections.abc import Iterator, Sequence

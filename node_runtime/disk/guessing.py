@@ -3,8 +3,6 @@
 The results are guesses: the caller checks them against a hash, or tells the user that there was none.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import islice, product

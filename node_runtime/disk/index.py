@@ -4,8 +4,6 @@ It has one entry per 64 KiB of journal. Only the entries since the newest checkp
 earlier ones into its index file.
 """
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from array import array

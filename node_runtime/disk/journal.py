@@ -4,8 +4,6 @@
 fails too, because the disk's state is unknown (invariant 24). The exception is a failure to allocate a new segment.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Generator, Iterable, Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager
 from typing import NamedTuple
@@ -38,7 +36,7 @@ class _LiveFrame(NamedTuple):
     last_live: int  # the index of its last live round
 
 
-_LiveFrames = Generator[_LiveFrame, None, None]
+_LiveFrames = Generator[_LiveFrame]
 
 
 class Journal:

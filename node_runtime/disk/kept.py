@@ -3,8 +3,6 @@
 A node cannot tell damage from a message that the journals have lost, for example because they were restored from a backup.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ A segment cannot be repaired in place, because only this node knew how its round
 stay, and reads and replays take the rounds from the patch. A patch has a header, frames like a segment, and an end marker.
 """
 
-from __future__ import annotations
-
 import re
 import struct
 import zlib

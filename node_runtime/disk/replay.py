@@ -6,13 +6,11 @@
   unreadable. The node must fetch the rounds again from the others (invariant 21).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from enum import Enum
-from typing import Generic, NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from node_runtime.disk.checkpoint_files import BASE, CheckpointFile, CheckpointFiles
 from node_runtime.disk.frames import SEGMENT_HEADER_BYTES, Frame, FrameReader, JournalOwner, read_first_frame_number
@@ -45,9 +43,6 @@ class _IdentifiedRound(Protocol):
 
     @property
     def digest(self) -> bytes: ...
-
-
-_Decoded = TypeVar("_Decoded", bound=_IdentifiedRound)
 
 
 class TailState(Enum):
@@ -91,7 +86,7 @@ def _resume_after(files: CheckpointFiles, file: CheckpointFile | None) -> Resume
     return files.resume_position(file.round.index) or JOURNAL_START
 
 
-class JournalScan(Generic[_Decoded]):
+class JournalScan[Decoded: _IdentifiedRound]:
     """One pass over the segments. It passes the rounds, as `decode` returns them, to a callback and builds a `RoundMap`."""
 
     def __init__(
@@ -100,8 +95,8 @@ class JournalScan(Generic[_Decoded]):
         directory: str,
         owner: JournalOwner,
         watermark: int | None,
-        on_frame: Callable[[int, Sequence[_Decoded], int], None],
-        decode: Callable[[bytes], _Decoded],
+        on_frame: Callable[[int, Sequence[Decoded], int], None],
+        decode: Callable[[bytes], Decoded],
     ) -> None:
         self._storage = storage
         self._directory = directory

@@ -3,8 +3,6 @@
 The frame's number is then written to the watermark (the file `promised`), so that a replay can tell a torn write from damage.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 

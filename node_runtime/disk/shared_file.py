@@ -6,8 +6,6 @@ The one exception: a node truncates its own copy to remove what another program 
 truncation would destroy is kept in another file first (invariant 115).
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import threading

@@ -5,8 +5,6 @@ The file has two identical slots, so one damaged slot loses nothing. They are wr
 could vote twice in a term (invariant 28).
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from typing import NamedTuple

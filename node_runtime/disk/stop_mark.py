@@ -7,8 +7,6 @@ A mark is an empty file beside the marker files, with the numbers in its name. S
 other's mark, and the highest numbers count.
 """
 
-from __future__ import annotations
-
 import contextlib
 import re
 from collections.abc import Collection

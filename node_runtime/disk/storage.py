@@ -3,8 +3,6 @@
 Handles are small integers. Every method may raise OSError, which the caller turns into a NodeError (invariant 56).
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable, Iterable, Iterator

@@ -1,7 +1,5 @@
 """Explains why `send` cannot append a line, in terms of the file or program that it came from."""
 
-from __future__ import annotations
-
 import re
 from typing import NamedTuple
 

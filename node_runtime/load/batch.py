@@ -7,8 +7,6 @@ batch was complete, it starts a new one. If it is restarted with a different num
 were in flight and then sends a new batch of that size.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -18,7 +16,7 @@ import sys
 import time
 from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any, TypeVar
+from typing import Any
 
 from node_runtime.client.async_driver import ask_last_seq
 from node_runtime.client.client import Client, OutcomeUnknownError
@@ -33,8 +31,6 @@ from node_runtime.load.text_load import run_text_batch
 from node_runtime.protocol.config import LoadConfig
 from node_runtime.protocol.formatting import plural
 from node_runtime.protocol.messages import MAX_SEQ
-
-T = TypeVar("T")
 
 CATCH_UP_S = 1.0  # seconds; see `SendSchedule`
 CONNECT_POLL_S = 0.02
@@ -257,7 +253,7 @@ def request_full_speed(config: LoadConfig) -> None:
     config.full_speed_request.touch()
 
 
-async def run_until_stopped(stop: asyncio.Event, work: Coroutine[None, None, T]) -> T | None:
+async def run_until_stopped[T](stop: asyncio.Event, work: Coroutine[None, None, T]) -> T | None:
     """Return the result of `work`, or cancel it and return None if `stop` is set first."""
     task = asyncio.ensure_future(work)
     stopping = asyncio.ensure_future(stop.wait())

@@ -4,8 +4,6 @@ Each client is a connection with its own session, and keeps `in_flight` messages
 same number of new messages as one batch. A client that loses its node continues at the next one.
 """
 
-from __future__ import annotations
-
 import argparse
 import errno
 import json

@@ -4,8 +4,6 @@ They run in one thread on plain sockets. The protocol is a `BenchProtocol`, so t
 load.
 """
 
-from __future__ import annotations
-
 import selectors
 import socket
 import ssl

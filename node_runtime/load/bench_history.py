@@ -4,8 +4,6 @@ Writing it during the run, as other clients do, would cost a tenth of the rate b
 that do not fit are left out at the end. Such a session gets no `done` event, so `verify` knows that there may be more.
 """
 
-from __future__ import annotations
-
 import json
 import time
 from array import array

@@ -6,8 +6,6 @@ From these lines, all compute the same moment to begin. Times are seconds of the
 A client expects all clients of the project, unless votesync has told it how many it starts.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import math

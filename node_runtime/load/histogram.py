@@ -1,7 +1,5 @@
 """A latency histogram with a few hundred buckets: exact below 128 microseconds, and within 1.6 percent above."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass, field
 
 _PRECISION_BITS = 6  # bits of a value that are kept

@@ -1,7 +1,5 @@
 """Cuts a stream of bytes into lines, in bounded memory. No I/O."""
 
-from __future__ import annotations
-
 from node_runtime.protocol.messages import MAX_MESSAGE
 
 _KEPT_BYTES = 4 * MAX_MESSAGE  # of a line that is too long: enough to see what is wrong with it

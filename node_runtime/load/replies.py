@@ -1,7 +1,5 @@
 """What `send` reports about its lines: why a batch has failed, and the objects that it prints as JSON."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from typing import TypedDict
 

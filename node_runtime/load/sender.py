@@ -4,8 +4,6 @@ A session that `send` has named has a history from its first message on. A sessi
 have messages from elsewhere that are unknown here.
 """
 
-from __future__ import annotations
-
 import contextlib
 import logging
 import math

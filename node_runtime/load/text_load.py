@@ -4,8 +4,6 @@ Like the client of the original assignment, it keeps one connection, because man
 has no sequence numbers, so a message that gets no answer is recorded as unknown and never sent again.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import time

@@ -4,8 +4,6 @@ The socket is in `admin_client.socket_directory` or in the data directory, and o
 It never opens a TCP port.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -72,7 +70,7 @@ class AdminServer:
         """Return the reply to one request line. An invalid request gets an error reply."""
         try:
             request = json.loads(line)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return {"ok": False, "error": "not valid JSON"}
         op = request.get("op") if isinstance(request, dict) else None
         if op == "status":

@@ -3,8 +3,6 @@
 It imports very little, because a health check starts it every second.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import socket
@@ -72,7 +70,7 @@ def connect(data_dir: str, timeout: float, root: str = "") -> socket.socket:
         if not _is_trusted(os.lstat(socket_dir).st_uid, journal_dir):
             raise PermissionError(f"{socket_dir} belongs to another user")
         return _connect(f"{socket_dir}/{SOCKET_NAME}", timeout)
-    except (FileNotFoundError, ConnectionRefusedError, PermissionError):
+    except FileNotFoundError, ConnectionRefusedError, PermissionError:
         with suppress(FileNotFoundError), short_socket_path(journal_dir) as path:
             return _connect(path, timeout)
         raise

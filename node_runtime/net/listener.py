@@ -5,8 +5,6 @@ The loops of asyncio and uvloop do not: asyncio reports the error to the excepti
 connections would starve the clients that are already connected (invariant 61). `AcceptPacing` prevents that.
 """
 
-from __future__ import annotations
-
 import asyncio
 import errno
 import os
@@ -103,7 +101,7 @@ class Listener:
         while accepted < self._batch and dropped < _MAX_DROPPED:
             try:
                 sock = self._next_connection(listener)
-            except (BlockingIOError, ConnectionAbortedError):
+            except BlockingIOError, ConnectionAbortedError:
                 break
             except OSError:
                 is_exhausted = True

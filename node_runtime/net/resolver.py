@@ -1,7 +1,5 @@
 """Resolves host names without blocking the event loop."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import copy

@@ -1,7 +1,5 @@
 """Copies bytes between two sockets in both directions, for connections that reach a node through another program."""
 
-from __future__ import annotations
-
 import contextlib
 import selectors
 import socket

@@ -5,8 +5,6 @@ finish one cannot be limited. And it hides how many bytes the kernel has not acc
 link is too busy for more rounds.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import ssl

@@ -4,8 +4,6 @@ It finds the blocks and skips all other lines, because the file may be damaged o
 the format and renders it. `votesync verify` has a strict parser of its own, so that a mistake here cannot change a verdict.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 

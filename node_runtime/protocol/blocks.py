@@ -4,8 +4,6 @@ A block is two lines, `Container <node id> ` and `Mensagem: <body>`. A round end
 the same bytes, so rendering is pure and independent of the locale (invariant 46). Its version is `FORMAT_VERSION`.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from typing import Any, NamedTuple

@@ -3,8 +3,6 @@
 When a queue is full, TCP's backpressure keeps further data at the sender, or the client is told to try again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from operator import attrgetter
 

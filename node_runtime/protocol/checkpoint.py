@@ -6,8 +6,6 @@ A checkpoint consists of a head, the sessions, and a seal (a hash of both). It d
 same bytes (invariant 90).
 """
 
-from __future__ import annotations
-
 import hashlib
 import struct
 from bisect import bisect_right

@@ -4,8 +4,6 @@ Everything that a client sends is validated here, before it is proposed. Whateve
 every node; a decided round that failed would stop the cluster for good (invariants 38, 50 and 52).
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -69,7 +67,7 @@ def read_request(line: str) -> dict[str, Any]:
             value = None  # something follows the JSON value
         if not line.isascii():
             line.encode()  # raises for bytes that were not UTF-8, which the caller has decoded as lone surrogates
-    except (ValueError, RecursionError, StopIteration):
+    except ValueError, RecursionError, StopIteration:
         raise garbage_error("not a line of JSON in UTF-8") from None
     if type(value) is not dict:
         raise garbage_error("not a JSON object")

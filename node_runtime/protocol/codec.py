@@ -5,8 +5,6 @@ See docs/internals/node-protocols.md.
 Integers are little-endian. Every length is checked before memory is allocated (invariant 51).
 """
 
-from __future__ import annotations
-
 import struct
 import zlib
 from array import array
@@ -289,7 +287,7 @@ def _decode_forward(payload: memoryview) -> Forward:
 
     # `map` and `zip` build the messages in C, without running Python code for each.
     bounds = list(accumulate(lengths, initial=0))
-    blocks: Iterable[bytes] = map(data.__getitem__, map(slice, bounds, bounds[1:]))
+    blocks: Iterable[bytes] = map(data.__getitem__, map(slice, bounds, bounds[1:], strict=False))
     if used_count < name_count:
         demo_names = set(names[used_count:])
         pairs = zip(session_indexes, blocks, strict=True)

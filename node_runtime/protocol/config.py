@@ -4,8 +4,6 @@
 milliseconds unless stated otherwise.
 """
 
-from __future__ import annotations
-
 import hashlib
 import ipaddress
 import math

@@ -4,8 +4,6 @@ Nodes with LOGS=text and all displays use these classes; docs/reference/vote-log
 attributes of a class are the fields of its line. A reader ignores a line that lacks a field without a default.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass, fields

@@ -4,8 +4,6 @@ The subcommand of `votesync fault`, its help and its parser, the node's validati
 `chaos --kinds` follow from a declaration. What a fault does is in `net/faults/rules` for links, and in `backend` for a node.
 """
 
-from __future__ import annotations
-
 from typing import Literal, NamedTuple
 
 

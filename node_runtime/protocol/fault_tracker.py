@@ -1,7 +1,5 @@
 """The one record of which faults are active at which node. Every display reads what it notes in the events. Does no I/O."""
 
-from __future__ import annotations
-
 from collections import defaultdict
 from collections.abc import Hashable, Iterable
 from dataclasses import replace

@@ -4,8 +4,6 @@ One command injects one fault. That takes a rule for each direction, at each nod
 `Injection` that it belongs to, so any one of them describes the whole fault.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import product

@@ -1,7 +1,5 @@
 """Formats counts, durations and lists of nodes, for the sentences of nodes and of the command line."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 MAX_LISTED_NODES = 6  # longer lists are abbreviated to ranges

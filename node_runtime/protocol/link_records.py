@@ -1,7 +1,5 @@
 """The lines in which the relay records what custom nodes send and print (docs/reference/file-formats.md)."""
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

@@ -4,8 +4,6 @@ Everything here is immutable. Times are microseconds on a client's clock, and ti
 clock. Offsets and sizes are bytes in the shared file.
 """
 
-from __future__ import annotations
-
 from array import array
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import field

@@ -4,8 +4,6 @@ Up to 0.6.0, a rule names no injection, a `fault` does not say that it is resume
 Up to 0.7.0, a partition does not announce that it replaces another one.
 """
 
-from __future__ import annotations
-
 import math
 from collections import defaultdict
 from collections.abc import Iterable

@@ -4,8 +4,6 @@ A round consists of a header, the sessions, four columns of integers, and the bl
 store a round without a Python loop over its messages. Every length is checked before memory is allocated (invariant 51).
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 import struct
@@ -13,7 +11,6 @@ from array import array
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from operator import add, attrgetter
-from typing import TypeVar
 
 from node_runtime.errors import PeerProtocolError
 from node_runtime.protocol.blocks import SEPARATOR
@@ -50,7 +47,6 @@ _U32 = struct.Struct("<I")
 _ASCENDING = array("I", range(MAX_ROUND_MESSAGES))  # the session indexes of a round in which each session has one message
 _POLICIES = tuple(Policy)
 
-_Decoded = TypeVar("_Decoded")
 
 _time_of = attrgetter("time")
 _node_of = attrgetter("node")
@@ -71,8 +67,8 @@ def encode_round(index: int, term: int, parent: Digest, policy: Policy, offset: 
 
     header = _ROUND.pack(index, term, parent, policy, offset, size, len(sessions.names), len(messages))
     encoded_names = map(encode_name, sessions.names)
-    encoded_spans = map(_SPAN.pack, sessions.firsts, sessions.counts)
-    encoded_sessions = map(add, encoded_names, encoded_spans)
+    encoded_spans = map(_SPAN.pack, sessions.firsts, sessions.counts, strict=False)
+    encoded_sessions = map(add, encoded_names, encoded_spans, strict=False)
     columns = encode_columns(times, nodes, session_indexes, lengths)
     encoded = b"".join((header, *encoded_sessions, columns, *blocks))
     return Round(
@@ -249,7 +245,7 @@ def _is_consistent(round_: Round) -> bool:
     return (
         len(set(names)) == len(names)
         and min(first_seqs) > 0
-        and max(map(add, first_seqs, counts)) <= MAX_SEQ + 1
+        and max(map(add, first_seqs, counts, strict=False)) <= MAX_SEQ + 1
         and max(round_.nodes) < MAX_NODES
         and 0 <= min(round_.times) <= max(round_.times) <= MAX_TIME
         and min(round_.lengths) > 0
@@ -298,7 +294,7 @@ def pack_rounds(rounds: Iterable[Round]) -> list[bytes]:
     return chunks
 
 
-def read_rounds(reader: Reader, count: int, decode: Callable[[bytes], _Decoded]) -> tuple[_Decoded, ...]:
+def read_rounds[Decoded](reader: Reader, count: int, decode: Callable[[bytes], Decoded]) -> tuple[Decoded, ...]:
     """Decode `count` rounds, which must fill the rest of the reader.
 
     Raises: PeerProtocolError.

@@ -1,7 +1,5 @@
 """The sentences about rounds and votes that both `votesync tail --plain` and a node with LOGS=text print. Does no I/O."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 
 from node_runtime.protocol.formatting import plural

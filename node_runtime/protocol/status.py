@@ -1,7 +1,5 @@
 """The roles in a node's status, and how a custom node is asked for its status as a client would ask. Does no I/O."""
 
-from __future__ import annotations
-
 import json
 from typing import Any, Literal
 

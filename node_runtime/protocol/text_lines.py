@@ -1,7 +1,5 @@
 """The client's side of the legacy text protocol (docs/reference/protocols.md): its request and its replies."""
 
-from __future__ import annotations
-
 COMMITTED = b"committed"
 SLEEP = b"sleep"
 

@@ -6,8 +6,6 @@ Every event has `ts` (Unix seconds on the node's wall clock), `mono` (microsecon
 `term`. `events` declares the other fields of each event. The names of durations end in `_us`.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping
 from typing import Any
@@ -50,7 +48,7 @@ def decode(line: bytes | str) -> Event | None:
     """
     try:
         event = json.loads(line)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     if not isinstance(event, dict) or not isinstance(event.get("event"), str):
         return None

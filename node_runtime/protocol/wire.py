@@ -1,7 +1,5 @@
 """The building blocks of frames and rounds: names, columns of integers, and a reader that checks every length."""
 
-from __future__ import annotations
-
 import struct
 import sys
 from array import array
@@ -57,7 +55,7 @@ class Reader:
             name_formats = map(_NAME_FORMATS.__getitem__, lengths)
             layout = "<" + field_codes.join([*name_formats, ""])  # the empty string adds the fields after the last name
             values = struct.Struct(layout).unpack_from(data, self.position)
-        except (LookupError, struct.error):
+        except LookupError, struct.error:
             raise PeerProtocolError("a session name is truncated or has an invalid length") from None
         self.position = position
 

@@ -5,8 +5,6 @@ other messages than the salvaged log belongs to another history, for example one
 say in the next round.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Sequence

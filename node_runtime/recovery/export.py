@@ -7,8 +7,6 @@ one has rounds 8 and 9, so they were not, and the backup ends at round 7. If the
 rounds 8 and 9 too, and the backup ends at round 9. If two journals cannot be read, there is no backup.
 """
 
-from __future__ import annotations
-
 import re
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence

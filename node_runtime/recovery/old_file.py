@@ -1,7 +1,5 @@
 """Reads a surviving copy of the file, and turns blocks that no surviving journal has back into messages."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Callable, Container, Sequence

@@ -1,7 +1,5 @@
 """Decides whether a cluster still has a majority of its voters. Both the commands and the simulator use this count."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 from node_runtime.core.quorum import majority

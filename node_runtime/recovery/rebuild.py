@@ -1,7 +1,5 @@
 """Writes a salvaged log as the journals and the file of a new cluster, whose members replace the old ones (invariant 111)."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Lets the readers of journals and copies read the files of a node on another host, without copying them first."""
 
-from __future__ import annotations
-
 import itertools
 import posixpath
 from collections.abc import Callable, Mapping

@@ -9,8 +9,6 @@ The log has three parts:
 Where the journals and the copies of the file disagree, the module `evidence` chooses between them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from typing import Protocol
 

@@ -1,7 +1,5 @@
 """The file of a backup, together with what only the journals knew. `export` collects that, and `salvage` uses it."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable
 from dataclasses import dataclass

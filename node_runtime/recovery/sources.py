@@ -3,8 +3,6 @@
 Each is read from front to back. Nothing here writes, and everything may raise OSError.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterator, Sequence
 

@@ -1,7 +1,5 @@
 """Reads what is left of a cluster's journals, and decides whether they can still elect a leader. Nothing here writes."""
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ A datagram from a node's CLUSTER_PORT arrives from the address that the receiver
 port arrives from a port that the relay opens for it, so that an answer finds its way back.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

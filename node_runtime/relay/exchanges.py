@@ -1,7 +1,5 @@
 """Connections on which the relay itself asks or answers, with the streams of asyncio."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import AsyncIterator

@@ -4,8 +4,6 @@ Faults rely only on `has_lines`, whose rule is in docs/reference/node-contract.m
 serve to count and draw messages, so a wrong one cannot harm a node.
 """
 
-from __future__ import annotations
-
 from typing import NamedTuple
 
 from node_runtime.relay.http_framing import HttpBoundaries, is_http

@@ -1,7 +1,5 @@
 """Finds where the messages of an HTTP/1 stream end. It holds nothing back, so a wrong guess cannot stall a connection."""
 
-from __future__ import annotations
-
 import re
 import sys
 

@@ -3,8 +3,6 @@
 A connection that is already open is left alone, since TCP keeps its order.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable
 

@@ -4,8 +4,6 @@ Links to the same node may share an address, and are then told apart by the IP a
 count as traffic on the reverse link.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections import defaultdict
 from collections.abc import Coroutine, Mapping

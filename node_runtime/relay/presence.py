@@ -1,7 +1,5 @@
 """Finds out where a node is and whether it listens, without a connection that the node would have to handle."""
 
-from __future__ import annotations
-
 import asyncio
 import socket
 import time

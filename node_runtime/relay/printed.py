@@ -1,7 +1,5 @@
 """Records when local nodes print their lines. Their logs are plain files, which have no times; Docker's logs do."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 from collections.abc import Sequence

@@ -4,8 +4,6 @@ As on a network, a connection to a node that is down is refused, and one across 
 gets no answer.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -6,8 +6,6 @@ client ports, because a node that speaks the text protocol would write the reque
 connection.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json

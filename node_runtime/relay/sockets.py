@@ -3,8 +3,6 @@
 They use features of Linux that need no privileges. Elsewhere, each function says what it does instead.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import errno
@@ -104,7 +102,7 @@ def count_dropped_packets(sock: socket.socket) -> int:
         return 0
     try:
         return int(_MEMINFO.unpack(sock.getsockopt(socket.SOL_SOCKET, _SO_MEMINFO, _MEMINFO.size))[0])
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return 0
 
 

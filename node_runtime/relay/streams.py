@@ -21,8 +21,6 @@ boundaries. For example, if a fault hits both of two reads:
 request before it, so each line keeps its place. If a line stays the only one of its caller, a new connection repeats it.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -1,7 +1,5 @@
 """Counts what passes the links and what the faults do to it, and records it in the log (docs/reference/file-formats.md)."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import itertools

@@ -4,8 +4,6 @@ No byte moves, so a reader can continue from the offset that it has reached. The
 (`_KEPT_EVENTS`). A `thinned` event marks each range of dropped lines (docs/reference/vote-log.md).
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import re

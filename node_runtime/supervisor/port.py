@@ -5,8 +5,6 @@ reach, the port requires TLS and an operator certificate of this cluster. After 
 the node's client port instead.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

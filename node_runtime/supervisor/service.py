@@ -10,8 +10,6 @@ the operator's request. This is because a lost volume comes back empty, and a no
 were new.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import shutil
@@ -108,7 +106,7 @@ class Child:
             if self._process is None or self.state not in {"running", "paused"}:
                 raise RequestRefused("it is not running")
             self._process.send_signal(number)
-            if number == signal.SIGSTOP and hasattr(os, "waitid"):  # containers have it, but macOS only since Python 3.13
+            if number == signal.SIGSTOP:
                 os.waitid(os.P_PID, self._process.pid, os.WSTOPPED | os.WEXITED | os.WNOWAIT)
             if number in {signal.SIGSTOP, signal.SIGCONT}:
                 self._is_paused = number == signal.SIGSTOP

@@ -41,11 +41,6 @@ def test_every_pattern_of_the_source_takes_linear_time():
     assert {use.place: costly for use in uses if (costly := find_costly_match(use))} == {}
 
 
-def test_no_pattern_repeats_a_group_possessively():
-    """Python before 3.11.5, such as Debian 12's, matches `(?:ab)*+` wrongly. `(?>(?:ab)*)` means the same, and works."""
-    assert [use.place for use in find_uses() if re.search(r"(?<!\\)\)(?:[*+?]|\{[\d,]+\})\+", ascii(use.pattern.pattern))] == []
-
-
 @pytest.mark.parametrize(
     ("pattern", "method", "is_costly"),
     [

@@ -23,7 +23,7 @@ def find_compose():
     for command in ([str(FETCHED)], ["docker", "compose"]):
         try:
             subprocess.run([*command, "version"], capture_output=True, check=True)
-        except (OSError, subprocess.CalledProcessError):
+        except OSError, subprocess.CalledProcessError:
             continue
         return command
     return None

@@ -3,8 +3,6 @@
 An input that breaks a target is saved in `.fuzz/<target>/` and is run first the next time.
 """
 
-from __future__ import annotations
-
 import argparse
 import functools
 import os

@@ -3,8 +3,6 @@
 `make test` feeds them from Hypothesis (tests/unit/node/test_any_bytes.py), `make fuzz` from Atheris, which is led by coverage.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import json

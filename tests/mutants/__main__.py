@@ -1,7 +1,5 @@
 """`python -m tests.mutants [NAME…]`: break one invariant at a time and see whether a test or checker notices."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import sys

@@ -1,7 +1,5 @@
 """All mutants, in the order of the rules."""
 
-from __future__ import annotations
-
 from tests.mutants import (
     mutants_checkpoints,
     mutants_client,

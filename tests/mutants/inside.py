@@ -1,7 +1,5 @@
 """Runs inside a patched copy, in a separate process with limited memory: its tests, or seeds of the simulator."""
 
-from __future__ import annotations
-
 import json
 import resource
 import signal

@@ -1,7 +1,5 @@
 """A deliberate defect: a small patch of one source file that breaks one invariant."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Mutants of checkpoints and compaction."""
 
-from __future__ import annotations
-
 from tests.mutants.mutant import Mutant
 
 

@@ -1,7 +1,5 @@
 """Mutants for the client library: each call has its own line in the file (invariant 58), and new credentials are used (120)."""
 
-from __future__ import annotations
-
 from tests.mutants.mutant import Mutant
 
 WRITERS = "tests/simulation/test_writers.py"

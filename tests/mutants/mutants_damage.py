@@ -1,7 +1,5 @@
 """Mutants of finding and repairing damage."""
 
-from __future__ import annotations
-
 from tests.mutants.mutant import Mutant
 
 

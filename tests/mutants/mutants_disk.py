@@ -1,7 +1,5 @@
 """Mutants of the journal, its replay and the state file."""
 
-from __future__ import annotations
-
 from tests.mutants.mutant import Mutant
 
 JOURNAL = "tests/component/node/disk/test_journal.py"

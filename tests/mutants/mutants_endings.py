@@ -1,7 +1,5 @@
 """Mutants for the client library: nothing is dropped silently (invariant 118), and a reader gets the true log (113)."""
 
-from __future__ import annotations
-
 from tests.mutants.mutant import Mutant
 
 BEHAVIORS = "tests/component/node/client/test_log_behaviors.py"

@@ -1,7 +1,5 @@
 """Mutants of rounds, the log, sessions, and the answers to writers and readers."""
 
-from __future__ import annotations
-
 from tests.mutants.mutant import Mutant
 
 BALLOTS = "tests/scenarios/test_rounds_and_ballots.py"

@@ -1,7 +1,5 @@
 """Mutants of who the members are."""
 
-from __future__ import annotations
-
 from tests.mutants.mutant import Mutant
 
 MEMBERS = "core/members.py"

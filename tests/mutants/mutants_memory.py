@@ -1,7 +1,5 @@
 """Mutants that leave a reference cycle behind when a connection ends (invariant 121)."""
 
-from __future__ import annotations
-
 from tests.mutants.mutant import Mutant
 
 LAW = "tests/component/node/test_freed_memory.py::test_invariant_121"

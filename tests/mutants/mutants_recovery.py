@@ -1,7 +1,5 @@
 """Mutants of invariants 110 to 112 and 115 to 117: recoveries, and the law that no repair destroys data."""
 
-from __future__ import annotations
-
 from tests.mutants.mutant import Mutant
 
 SALVAGE = "recovery/salvage.py"

@@ -1,7 +1,5 @@
 """Mutants of turns, grants, and what is written where in the shared file."""
 
-from __future__ import annotations
-
 from tests.mutants.mutant import Mutant
 
 TURNS = "tests/scenarios/test_turns.py"

@@ -1,7 +1,5 @@
 """Mutants of terms, votes and elections."""
 
-from __future__ import annotations
-
 from tests.mutants.mutant import Mutant
 
 VOTES = "tests/scenarios/test_terms_and_votes.py"

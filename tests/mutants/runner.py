@@ -1,7 +1,5 @@
 """Runs mutants: for each patched copy, first the tests that should fail, then the simulator until it fails."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

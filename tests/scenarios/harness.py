@@ -3,8 +3,6 @@
 The nodes share one file, or each has a copy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import Any
 

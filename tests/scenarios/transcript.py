@@ -1,7 +1,5 @@
 """Renders the messages between a group's nodes as readable lines, such as `0>1 grant r2 turn 0`."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 from node_runtime.protocol.messages import (

@@ -1,7 +1,5 @@
 """`python -m tests.simulation`: replay a seed or a plan, run a range of seeds, or as many as fit into a time."""
 
-from __future__ import annotations
-
 import argparse
 import sys
 import time

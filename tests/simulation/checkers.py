@@ -4,8 +4,6 @@
 `file_checkers`, `health_checkers` and `promise_checkers`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING, Any
 

@@ -1,7 +1,5 @@
 """Simulated clients with retries, failover, windows and skewed clocks. Some switch nodes or reuse sequence numbers."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from node_runtime.core.steps import ReadRequested, Submitted

@@ -1,7 +1,5 @@
 """Faults that nothing notices at once: damage in the old data of a running node, and a node that returns from a snapshot."""
 
-from __future__ import annotations
-
 import random
 
 from tests.simulation.disk import SimDisk

@@ -6,8 +6,6 @@ machine. A crash loses as much as POSIX allows: any subset of the unsynced 512-b
 names that no `fsync_dir` covered may be lost one by one.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import random

@@ -1,7 +1,5 @@
 """The faults of a run. The plan enables the kinds, and everything heals at the end."""
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Callable
 from typing import TYPE_CHECKING

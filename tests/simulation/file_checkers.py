@@ -1,7 +1,5 @@
 """Checkers of the shared file and its writers (promises 4, 6 and 7)."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, Any
 
 from node_runtime.core.state import Leader

@@ -3,8 +3,6 @@
 The time limits are generous: an old leader has to step down, a new one has to be elected, and a turn may stall.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 

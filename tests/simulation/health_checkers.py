@@ -1,7 +1,5 @@
 """Checkers of what nodes say about themselves (invariants 99, 104 and 106)."""
 
-from __future__ import annotations
-
 from collections import Counter
 
 from node_runtime.core.reads import LOG_END

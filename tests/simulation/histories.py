@@ -1,7 +1,5 @@
 """Scripted failures seen in real clusters. Each needs several faults in an order that random runs hardly ever produce."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 

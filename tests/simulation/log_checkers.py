@@ -1,7 +1,5 @@
 """Checkers of terms, votes, logs and journals."""
 
-from __future__ import annotations
-
 import hashlib
 from typing import TYPE_CHECKING, Any
 

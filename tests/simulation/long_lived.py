@@ -1,7 +1,5 @@
 """A simulated cluster with a checkpoint every kilobyte, which a test drives step by step with all checkers active."""
 
-from __future__ import annotations
-
 from tests.simulation.clients import SimConnection, build_message
 from tests.simulation.graphs import add_messages
 from tests.simulation.plan import SECOND, Plan

@@ -1,7 +1,5 @@
 """A simulated operator who adds, removes and replaces members and transfers leadership at random, among the other faults."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from node_runtime.core.members import rejection_reason

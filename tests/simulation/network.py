@@ -3,8 +3,6 @@
 Each node has two connections to each other one, as in the real transport: what is urgent may overtake bulk data.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Mapping
 from typing import TYPE_CHECKING
 

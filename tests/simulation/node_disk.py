@@ -1,9 +1,7 @@
 """One process's view of its disk and of the shared one; it may die or be paused in the middle of any call."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from node_runtime.disk.storage import Buffer, FileInfo
 from node_runtime.protocol.messages import NodeId
@@ -34,7 +32,6 @@ CALLS = (
 )
 PAGE = 4096
 STAGES = ("before", "middle", "after")
-Result = TypeVar("Result")
 
 
 class Killed(BaseException):
@@ -244,7 +241,7 @@ class NodeDisk:
             self._die(kind, "before")
         return planned_death.stage
 
-    def _end_call(self, kind: str, stage: str, result: Result) -> Result:
+    def _end_call[Result](self, kind: str, stage: str, result: Result) -> Result:
         """End a call: die or pause if that is planned, and return the result."""
         if stage:
             self._die(kind, stage)

@@ -1,7 +1,5 @@
 """The choices of one seed: the shape of the cluster, the kinds of faults and their frequency (swarm testing)."""
 
-from __future__ import annotations
-
 import json
 import random
 from dataclasses import asdict, dataclass, replace

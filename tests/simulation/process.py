@@ -1,7 +1,5 @@
 """One simulated node: the real core, executor, journal and shared file on a simulated disk, network and clock."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Iterable
 from typing import TYPE_CHECKING, Any

@@ -1,7 +1,5 @@
 """Checkers of the promises to clients (promises 1, 2, 5 and 8)."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from typing import TYPE_CHECKING
 

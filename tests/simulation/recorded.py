@@ -4,8 +4,6 @@
 prints the hashes as they are now, as JSON, for comparing Pythons and hash seeds.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Bit rot: flips one bit of a stopped node's journal, only where the journal can detect it (docs/internals/decisions/0004)."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from node_runtime.disk.frames import SEGMENT_HEADER_BYTES, FrameReader, JournalOwner, decode_watermark, read_first_frame_number

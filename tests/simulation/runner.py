@@ -1,7 +1,5 @@
 """Runs one plan, or a range of seeds in several processes."""
 
-from __future__ import annotations
-
 import multiprocessing
 import time
 import traceback

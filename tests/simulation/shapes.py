@@ -1,7 +1,5 @@
 """Partitions of every shape: which directed links are cut, and what a cluster can do with the remaining ones."""
 
-from __future__ import annotations
-
 import random
 from collections.abc import Callable, Iterable, Iterator
 from itertools import combinations, pairwise, permutations

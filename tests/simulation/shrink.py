@@ -1,7 +1,5 @@
 """Makes a failing plan small: fewer kinds of faults, nodes, clients, messages, less time, while it still fails."""
 
-from __future__ import annotations
-
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import replace

@@ -16,7 +16,7 @@ from tests.simulation.plan import Plan
 from tests.simulation.runner import run_plan
 
 ROOT = Path(__file__).resolve().parents[2]
-MINORS = range(11, 20)
+MINORS = range(15, 20)
 
 
 def pythons() -> Iterator[str]:

@@ -1,7 +1,5 @@
 """Totals of one or more runs."""
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass, field, fields
 from typing import Any

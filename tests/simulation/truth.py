@@ -4,8 +4,6 @@ The file is rendered independently from the format in docs/reference/file-format
 noticed.
 """
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING, NamedTuple
 
 from node_runtime.protocol.messages import Member, Round

@@ -4,8 +4,6 @@ The first one is cut off with its new list. The second one, elected by the old l
 Then the first one comes back, and two other nodes are enough for its own. Invariant 78 stops the second one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@
 checkers observe it. The same plan gives the same trace hash on every Python version and with every hash seed.
 """
 
-from __future__ import annotations
-
 import hashlib
 import heapq
 import json

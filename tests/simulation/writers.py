@@ -3,8 +3,6 @@
 They share a few names and send the same text. Like a list of addresses, their list of nodes has the wrong ids.
 """
 
-from __future__ import annotations
-
 import json
 import math
 from collections import Counter, defaultdict

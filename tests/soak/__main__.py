@@ -4,8 +4,6 @@ Each run (two minutes by default) draws its faults from its own seed, then heals
 evidence. The processes' resources are read from /proc, so this needs the local engine on Linux.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os
@@ -59,7 +57,7 @@ class Sampler(threading.Thread):
             pid = int(status["pid"])
             rss = next(line for line in Path(f"/proc/{pid}/status").read_text().splitlines() if line.startswith("VmRSS"))
             descriptors = len(os.listdir(f"/proc/{pid}/fd"))
-        except (OSError, ValueError, KeyError, StopIteration):
+        except OSError, ValueError, KeyError, StopIteration:
             return None  # it is down or paused just now
         return Sample(time.monotonic(), node, pid, int(rss.split()[1]), descriptors, int(status["decided"]))
 

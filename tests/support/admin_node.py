@@ -1,7 +1,5 @@
 """A fake node for tests of the admin port, and its configuration."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

@@ -1,7 +1,5 @@
 """Helpers for the tests of the journal and the shared file: sample rounds, and a directory on a real or simulated disk."""
 
-from __future__ import annotations
-
 import os
 import random
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """A fake node for tests of the client port. It decides at once and enforces the session rules, with no votes or disk."""
 
-from __future__ import annotations
-
 import asyncio
 from collections import deque
 from collections.abc import Callable

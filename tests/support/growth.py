@@ -3,8 +3,6 @@
 An input is a beginning, a piece that is repeated, and an end. Costs are processor time, which a busy machine hardly changes.
 """
 
-from __future__ import annotations
-
 import contextlib
 import gc
 import signal

@@ -25,7 +25,7 @@ def is_answered(address, request, authority, keys):
         try:
             secured.sendall(request)
             return bool(secured.recv(1))
-        except (ssl.SSLError, ConnectionError):
+        except ssl.SSLError, ConnectionError:
             return False
 
 

@@ -47,7 +47,7 @@ def echo_datagrams(udp):
         try:
             data, sender = udp.recvfrom(999)
             udp.sendto(data, sender)
-        except (OSError, TypeError):
+        except OSError, TypeError:
             return
 
 

@@ -1,7 +1,5 @@
 """Builds messages, rounds and logs for tests of the node's core."""
 
-from __future__ import annotations
-
 from node_runtime.core.log import ORIGIN, Log
 from node_runtime.core.rounds import build_round
 from node_runtime.protocol.blocks import native_block

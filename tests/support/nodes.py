@@ -1,7 +1,5 @@
 """Starts real node processes on loopback, without an engine or a compose file."""
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import json
@@ -114,7 +112,7 @@ class Nodes:
         """The status of a node; empty if it does not respond."""
         try:
             return dict(admin_client.send_request(str(self.data(node)), {"op": "status"}, 2.0))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return {}
 
     def is_well(self, node: int) -> bool:

@@ -1,7 +1,5 @@
 """Finds the regular expressions of the product in its source, and derives long inputs from each that nearly match it."""
 
-from __future__ import annotations
-
 import ast
 import importlib
 import itertools

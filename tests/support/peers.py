@@ -1,7 +1,5 @@
 """Nodes that consist only of a transport on loopback, and raw connections to them."""
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Sequence
 from typing import Any

@@ -1,7 +1,5 @@
 """Sample results of every command. They need no clock and no cluster, so they are always the same."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path, PurePosixPath

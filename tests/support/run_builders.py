@@ -4,8 +4,6 @@ It runs no protocol: a test scripts it by calling `round`, `kill`, `elect` and s
 same calls give the same bytes. Each node's wall clock can be off by its `skew`, in seconds.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import json

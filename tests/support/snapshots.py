@@ -1,7 +1,5 @@
 """Compares a text with its snapshot in snapshots/. Set `UPDATE_SNAPSHOTS=1` to rewrite the snapshots."""
 
-from __future__ import annotations
-
 import os
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Makes the vote logs that nodes would have written beside a file."""
 
-from __future__ import annotations
-
 from itertools import chain
 
 from node_runtime.protocol.votelog import Event, encode

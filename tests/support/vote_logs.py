@@ -1,7 +1,5 @@
 """Reads the logs of a fake cluster with a `VoteStream`, and summarizes the result."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 

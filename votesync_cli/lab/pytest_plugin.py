@@ -11,8 +11,6 @@ pytest imports this module whenever it starts, so everything else is imported wh
 reason it uses nothing that old versions of pytest lack.
 """
 
-from __future__ import annotations
-
 import sys
 import tempfile
 from collections.abc import Callable, Iterator

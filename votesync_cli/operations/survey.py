@@ -3,8 +3,6 @@
 Nodes check their own journals when they start, so the journals are read only if something else looks wrong.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Collection, Sequence

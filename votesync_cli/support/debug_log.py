@@ -4,8 +4,6 @@ Users attach it to bug reports. So a line has only numbers, the engine's IDs, na
 caller has listed as safe. It never has the text of an error, which may quote anything.
 """
 
-from __future__ import annotations
-
 import contextlib
 import errno
 import itertools

@@ -4,8 +4,6 @@ While the budget is exceeded, reads are smaller, and only one client with an inc
 request is eventually either completed or timed out.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Protocol
 

@@ -3,8 +3,6 @@
 What a connection does depends only on its `ConnectionState`. `TRANSITIONS` lists every way in which that state can change.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -4,8 +4,6 @@
 protocol handlers (`json_protocol`, `text_protocol`, `http`) parse requests. `readers` serves reads of the file.
 """
 
-from __future__ import annotations
-
 import asyncio
 import itertools
 import secrets

@@ -3,8 +3,6 @@
 Each connection serves one request. As in the other protocols, an incomplete request has a deadline.
 """
 
-from __future__ import annotations
-
 import hmac
 import re
 

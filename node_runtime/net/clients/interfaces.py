@@ -1,7 +1,5 @@
 """The interfaces between the node, the client connections and their protocol handlers."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from enum import Enum, auto
 from typing import Any, Protocol

@@ -3,8 +3,6 @@
 It does no I/O: `feed` takes the bytes, and a `ReplySink` takes the replies.
 """
 
-from __future__ import annotations
-
 import hmac
 from bisect import bisect_left
 from collections import deque

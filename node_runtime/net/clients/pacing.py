@@ -11,8 +11,6 @@ TCP applies backpressure, and it joins one of two queues, which are served round
   client that sends one query at a time hardly waits.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Callable
 from typing import Protocol

@@ -7,8 +7,6 @@ gets its next chunk only when the kernel has accepted the previous one, so a slo
 and delays nobody. While the log is growing, all readers together get a tenth of the node's time.
 """
 
-from __future__ import annotations
-
 import asyncio
 import hmac
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ bytes again after `sleep`. So only one message is in flight at a time, and a rep
 that are repeated after `sleep` count as the same message with the same number, so it is never written twice (promise 2).
 """
 
-from __future__ import annotations
-
 import itertools
 import re
 

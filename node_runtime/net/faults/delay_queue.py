@@ -1,7 +1,5 @@
 """A queue of data that a fault holds back, for the links of votesync's own nodes and for the relay."""
 
-from __future__ import annotations
-
 import asyncio
 import heapq
 import itertools

@@ -4,8 +4,6 @@ Data that the link cannot carry yet waits in a buffer that acts like the kernel'
 link the way it notices a slow one: through backpressure on its writes.
 """
 
-from __future__ import annotations
-
 import asyncio
 from typing import Any, Protocol
 

@@ -4,8 +4,6 @@ This module is pure: time is passed in as ticks and random numbers are seeded, s
 applies a link fault to what it sends if it is one of the sources. A `cut` also applies to what its targets receive.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Container, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -69,7 +67,7 @@ class FaultRequest:
             for_ms = _parse_number(request, "for_ms", 1, 86_400_000, "milliseconds", None)
         try:
             injection = Injection.parse(request["injection"]) if "injection" in request else None
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             raise FaultError("injection must have an id, and routes or groups of node ids.") from None
         seed = _parse_seed(request)
         return cls(kind, sources, targets, amount, jitter, for_ms, seed, request.get("transport", False), injection)

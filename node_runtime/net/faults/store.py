@@ -3,8 +3,6 @@
 Stored faults are tied to one machine and its clock. A recreated container has a new host name, so it starts without them.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os
@@ -48,7 +46,7 @@ def load_faults(path: str, now: int, machine: str | None = None) -> Requests:
             if left_ms >= 1:
                 timed.append({**request, "for_ms": left_ms})
         return permanent + timed
-    except (OSError, ValueError, TypeError, KeyError):
+    except OSError, ValueError, TypeError, KeyError:
         return []
 
 

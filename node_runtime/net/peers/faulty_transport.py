@@ -1,7 +1,5 @@
 """The transport of a node that allows faults: its links drop, duplicate, delay and throttle frames as `LinkFaults` says."""
 
-from __future__ import annotations
-
 import asyncio
 
 from node_runtime.clock import steady_ticks

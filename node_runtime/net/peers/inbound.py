@@ -5,8 +5,6 @@ TLS, the certificate proves which node is connecting. Without it, a node id is o
 same one, and all of them are read.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

@@ -4,8 +4,6 @@ A port of 127.0.0.1 belongs to a project only for a while. The log and the envir
 then be that of a copy of the project, whose nodes have the same name, journal ids and keys.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 import os

@@ -7,8 +7,6 @@ A member is dialed until it answers. Any other node, such as one that joins or w
 something to send to it, or when it has connected to this node.
 """
 
-from __future__ import annotations
-
 import asyncio
 import contextlib
 import socket

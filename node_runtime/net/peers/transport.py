@@ -4,8 +4,6 @@ A node writes to the connections that it opens (`outbound`), and reads from thos
 blocks, and delivery is not guaranteed: messages to a peer that is not connected or does not read are dropped.
 """
 
-from __future__ import annotations
-
 import asyncio
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass

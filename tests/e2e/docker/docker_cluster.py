@@ -153,7 +153,7 @@ class Cluster(Workspace):
         """The status of a node; empty if it does not respond."""
         try:
             return dict(engine.admin_request(self.project, f"cluster_sync_{node + 1}", {"op": "status"}))
-        except (CommandFailed, TimedOut):
+        except CommandFailed, TimedOut:
             return {}
 
     def leader(self, nodes=5):

@@ -1,7 +1,5 @@
 """Three real nodes without an engine, so that one can run under strace, which kills it or injects an error at a chosen call."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """What an attacker or a buggy program may send to a node's ports. Each attack ends by itself."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import socket

@@ -67,7 +67,7 @@ class Cluster(Workspace):
             except TimeoutError:
                 if self.seen(name).state != "running":
                     break
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 break
         return {}
 

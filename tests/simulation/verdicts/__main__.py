@@ -1,7 +1,5 @@
 """`python -m tests.simulation.verdicts`: check the laws of `verify` on many simulated runs."""
 
-from __future__ import annotations
-
 import argparse
 import multiprocessing
 import sys

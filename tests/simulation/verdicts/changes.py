@@ -1,7 +1,5 @@
 """Changes to a recorded run that make its evidence incomplete, or corrupt it."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

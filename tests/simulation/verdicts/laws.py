@@ -7,8 +7,6 @@
    kind. docs/internals/verdicts.md has the two exceptions, and `MIN_EXACT_SHARE` limits how often they may be needed.
 """
 
-from __future__ import annotations
-
 import tempfile
 from collections import Counter
 from dataclasses import dataclass, field, replace

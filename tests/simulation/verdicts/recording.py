@@ -1,7 +1,5 @@
 """Simulates a run that keeps every promise, and records the evidence that real clients and nodes would leave of it."""
 
-from __future__ import annotations
-
 import json
 import random
 from collections import defaultdict

@@ -26,7 +26,7 @@ def set_lease(descriptor: int, *, is_held: bool) -> None:
     fcntl.fcntl(descriptor, _F_SETLEASE, fcntl.F_RDLCK if is_held else fcntl.F_UNLCK)
 
 
-def take_lease(file: Path) -> "int | None":
+def take_lease(file: Path) -> int | None:
     """Return a descriptor with a lease, or None while the file is missing, or open for writing."""
     with contextlib.suppress(FileNotFoundError), contextlib.ExitStack() as cleanup:
         descriptor = os.open(file, os.O_RDONLY)
@@ -48,7 +48,7 @@ def renew_lease(descriptor: int, seconds: float) -> bool:
             return False
 
 
-def read_waiting_ids() -> "list[int]":
+def read_waiting_ids() -> list[int]:
     """Return the IDs that /proc/locks lists below our lease.
 
     Linux hands that file out a page at a time. If other locks change between two pages, a lock is left out or listed twice.
@@ -60,7 +60,7 @@ def read_waiting_ids() -> "list[int]":
     return []  # the kernel has ended the lease
 
 
-def list_waiting_processes() -> "list[list[int]]":
+def list_waiting_processes() -> list[list[int]]:
     """Return the ID of each process that waits for the lease, followed by the IDs of its ancestors."""
     families = [[pid] for pid in read_waiting_ids()]
     for family in families:

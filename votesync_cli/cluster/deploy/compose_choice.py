@@ -1,7 +1,5 @@
 """Asks an engine whether Compose starts and stops a project in its place."""
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Sequence
 from typing import TYPE_CHECKING

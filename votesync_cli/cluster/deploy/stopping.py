@@ -1,7 +1,5 @@
 """Stops the services of a project, through Compose if that has started them, and otherwise through the engine."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING

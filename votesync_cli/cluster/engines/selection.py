@@ -4,8 +4,6 @@ The choice is recorded in a marker file under `.votesync/`, so that later comman
 to `ENGINES`.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 from collections.abc import Callable, Iterator, Mapping

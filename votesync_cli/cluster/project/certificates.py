@@ -4,8 +4,6 @@ Everything is stored under `.votesync/tls` and readable only by its owner. The C
 mounted into a node.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import secrets

@@ -5,8 +5,6 @@ replaced, because their run has to be recorded while their containers exist. Wha
 is the difference between the containers before and after.
 """
 
-from __future__ import annotations
-
 import contextlib
 import time
 from collections.abc import Iterable, Iterator, Sequence

@@ -1,7 +1,5 @@
 """Prints the votes of a cluster or of a recorded run: it chooses the logs to read, and the layout."""
 
-from __future__ import annotations
-
 import contextlib
 import sys
 import time

@@ -1,7 +1,5 @@
 """The client library and its load over real sockets: exactly-once delivery despite failing nodes, with a history as proof."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

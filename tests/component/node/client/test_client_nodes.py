@@ -1,7 +1,5 @@
 """The client against three real nodes: acknowledged messages are in the file exactly once, even when nodes are killed."""
 
-from __future__ import annotations
-
 import asyncio
 import signal
 

@@ -1,7 +1,5 @@
 """The admin socket and `ctl`: a JSON line for each request and reply, only for the node's own user."""
 
-from __future__ import annotations
-
 import asyncio
 import json
 import os

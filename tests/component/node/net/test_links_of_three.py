@@ -4,8 +4,6 @@ With a connected majority (some node exchanges messages both ways with another) 
 one, every node says so and nothing is decided. After healing all agree.
 """
 
-from __future__ import annotations
-
 import asyncio
 import json
 from itertools import permutations

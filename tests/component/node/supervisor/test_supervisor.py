@@ -1,7 +1,5 @@
 """The supervisor of a service on another host, as the operator meets it: over a socket, with a node or a toy below."""
 
-from __future__ import annotations
-
 import json
 import os
 import signal

@@ -4,8 +4,6 @@ Each emulated behavior cites its source. Only Python's own calls pass through he
 is hidden.
 """
 
-from __future__ import annotations
-
 import builtins
 import errno
 import fcntl

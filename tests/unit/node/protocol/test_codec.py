@@ -1,7 +1,5 @@
 """Encoding survives a round trip, and every frame has exactly one interpretation (invariant 51)."""
 
-from __future__ import annotations
-
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st

@@ -9,8 +9,6 @@ Linux's inotify, which reports each write. Other systems tell only when a log wa
 It is run by its path and imports only the standard library, so that it starts sooner than the nodes do.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import re
@@ -132,7 +130,7 @@ def _watch_writes(paths: Sequence[str]) -> int | None:
 def _is_running(pid: int) -> bool:
     try:
         os.kill(pid, 0)
-    except (ProcessLookupError, PermissionError):  # the latter: the pid now belongs to another user
+    except ProcessLookupError, PermissionError:  # the latter: the pid now belongs to another user
         return False
     return True
 
