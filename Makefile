@@ -166,7 +166,7 @@ mutants: $(TESTS) ## Break one invariant after the other to see what notices; QU
 
 $(FUZZES): $(TESTS)
 	@echo "Installing Atheris (once)" >&2
-	@$(PIP) 'atheris>=2.3'
+	@$(PIP) 'atheris>=3.0'
 	@touch $@
 
 fuzz: $(FUZZES) ## Fuzz every decoder: make fuzz SECONDS=60 (each) TARGET=journal

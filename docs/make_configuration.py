@@ -253,15 +253,15 @@ def _format_default(option: Any) -> str:
 def _describe_option(option: Any) -> list[str]:
     meaning, _, default = option.help.removesuffix(".").partition("; default: ")
     flags = ", ".join(f"`{flag}`" for flag in (*sorted(option.opts, key=len), *option.secondary_opts))
-    values = " or ".join(getattr(option.type, "choices", ()))
+    values = " or ".join(option.type_descriptor.choices or ())
     if option.metavar and option.metavar.startswith("["):
         values = option.metavar.strip("[]").replace("|", " or ")
     elif option.metavar:
         flags += f" {option.metavar}"
     if _is_setting(option) and option.metavar in {"N", "R", "MS", "PORT"}:
         values = _find_option_range(option.name)
-    elif (lowest := getattr(option.type, "min", None)) is not None:
-        values = f"at least {lowest:,}" if option.type.max is None else f"{lowest:,} to {option.type.max:,}"
+    elif (lowest := option.min) is not None:
+        values = f"at least {lowest:,}" if option.max is None else f"{lowest:,} to {option.max:,}"
     return [flags, default or _format_default(option), values, meaning]
 
 

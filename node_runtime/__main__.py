@@ -6,6 +6,15 @@ and `supervise` the parent process of a service on another host.
 
 import os
 import sys
+lazy import logging
+
+lazy from node_runtime import daemon, standalone
+lazy from node_runtime.load import batch, bench
+lazy from node_runtime.net import admin_client
+lazy from node_runtime.permissions import adopt_umask
+lazy from node_runtime.platform import raise_open_file_limit
+lazy from node_runtime.relay import service as relay
+lazy from node_runtime.supervisor import service as supervisor
 
 USAGE = """usage: python -m node_runtime node | links | client [full-speed] | bench …
        | ctl status|health|fault|faults|heal … | supervise COMMAND…"""
@@ -15,41 +24,24 @@ def main(argv: list[str]) -> int:
     """Run a command. Only that command's modules are imported."""
     _reserve_standard_descriptors()
     if "VOTESYNC_STANDALONE" in os.environ:  # `docker exec` starts a command as root, without the image's entry point
-        from node_runtime import standalone
-
         standalone.become_owner()
     command = argv[0] if argv else ""
     arguments = argv[1:]
     if command != "ctl":  # a health check has to start quickly
-        from node_runtime.permissions import adopt_umask
-        from node_runtime.platform import raise_open_file_limit
-
         raise_open_file_limit()  # Docker Engine 29 starts containers with a limit of 1,024
         adopt_umask([os.environ.get("SHARED_DIR") or "/shared", os.environ.get("DATA_DIR") or "/data"])
         _configure_logging()
     if command == "node" and not arguments:
-        from node_runtime import daemon
-
         return daemon.main(os.environ)
     if command == "links" and not arguments:
-        from node_runtime.relay import service as relay
-
         return relay.main(os.environ)
     if command == "supervise":
-        from node_runtime.supervisor import service as supervisor
-
         return supervisor.main(arguments, os.environ)
     if command == "ctl":
-        from node_runtime.net import admin_client
-
         return admin_client.main(arguments)
     if command == "client":
-        from node_runtime.load import batch
-
         return batch.main(arguments)
     if command == "bench":
-        from node_runtime.load import bench
-
         return bench.main(arguments)
     print(USAGE, file=sys.stderr)
     return 2
@@ -57,8 +49,6 @@ def main(argv: list[str]) -> int:
 
 def _configure_logging() -> None:
     """Print what edited code passes to `logging.info` on stderr. The libraries that it uses print only their warnings."""
-    import logging
-
     logging.basicConfig(level=logging.INFO, format="%(message)s")
     for library in "votesync", "asyncio":
         logging.getLogger(library).setLevel(logging.WARNING)

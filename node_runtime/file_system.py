@@ -7,6 +7,7 @@ import contextlib
 import errno
 import os
 from collections.abc import Iterator
+lazy import shutil
 
 AnyPath = str | os.PathLike[str]
 
@@ -104,8 +105,6 @@ def remove_tree(directory: AnyPath) -> None:
 
     Raises: OSError.
     """
-    import shutil  # imported late: nodes and health checks start faster without it
-
     try:
         shutil.rmtree(directory)
     except OSError as error:

@@ -12,6 +12,10 @@ import sys
 import time
 from collections.abc import Callable
 from typing import BinaryIO
+lazy import ctypes
+lazy import select
+lazy import site
+lazy import socket
 
 from node_runtime.file_system import REFUSAL_ERRORS, ignore_refusal, is_same_path
 
@@ -235,8 +239,6 @@ def boot_id() -> str | None:
         return file.read().strip()
     if not IS_POSIX:
         return None
-    import ctypes
-
     sysctl = getattr(ctypes.CDLL(None), "sysctlbyname", None)
     buffer = ctypes.create_string_buffer(64)
     if sysctl is None or sysctl(b"kern.bootsessionuuid", buffer, ctypes.byref(ctypes.c_size_t(len(buffer))), None, 0):
@@ -272,8 +274,6 @@ def open_file_limit() -> int:
 
 def find_tcp_option(name: str) -> int | None:
     """Return the number of a socket option such as TCP_USER_TIMEOUT, or None if this system lacks it."""
-    import socket
-
     return getattr(socket, name, _LINUX_TCP_OPTIONS.get(name) if sys.platform == "linux" else None)
 
 
@@ -281,8 +281,6 @@ def is_readable(handle: int, timeout: float) -> bool:
     """Wait for input or end of file. Return False if there is neither before the timeout."""
     if sys.platform == "win32":
         return _is_readable_on_windows(handle, timeout)
-    import select
-
     return bool(select.select([handle], [], [], timeout)[0])
 
 
@@ -313,8 +311,6 @@ def python_path(inherited: str = "") -> str:
 
     site-packages is left out: there it would precede the standard library, and a backport such as `typing` would replace it.
     """
-    import site
-
     root = os.path.dirname(os.path.dirname(os.path.realpath(__file__)))
     site_dirs = site.getsitepackages()
     if site.ENABLE_USER_SITE:

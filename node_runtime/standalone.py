@@ -11,6 +11,8 @@ import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
+lazy import ctypes
+lazy import tempfile
 
 from node_runtime.file_system import ignore_refusal
 from node_runtime.permissions import make_private
@@ -72,8 +74,6 @@ def _is_owner_unmapped(project: Path) -> bool:
 
 def gives_new_files_to(directory: Path, uid: int) -> bool:
     """Return whether a file that this process creates belongs to `uid`. A Windows drive in WSL has one owner for all files."""
-    import tempfile  # imported late: few starts need it
-
     try:
         with tempfile.TemporaryFile(dir=directory) as file:
             return os.fstat(file.fileno()).st_uid == uid
@@ -99,8 +99,6 @@ def become_owner() -> None:
         os.setgid(gid)
         os.setuid(uid)
     if os.geteuid() == 0:  # the project belongs to root, or seems to, as with a rootless engine
-        import ctypes
-
         header = (ctypes.c_uint32 * 2)(_CAPABILITY_VERSION, 0)
         no_capabilities = (ctypes.c_uint32 * 6)()
         if ctypes.CDLL(None, use_errno=True).capset(header, no_capabilities) != 0:

@@ -8,12 +8,10 @@ import builtins
 import os
 import sys
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
-
-TYPE_CHECKING = False  # not from `typing`, whose import takes longer than all of this
-if TYPE_CHECKING:
-    from collections.abc import Sequence
-    from types import ModuleType
-    from typing import Any
+lazy from collections.abc import Sequence
+lazy from importlib.util import spec_from_file_location
+lazy from types import ModuleType
+lazy from typing import Any
 
 _PACKAGE = "node_runtime"
 _OTHER_NAME = "votesync._node_runtime"
@@ -47,7 +45,8 @@ class _Loader(SourceFileLoader):
     """Loads a module whose `import` statements go through `resolve_module_name`."""
 
     def exec_module(self, module: ModuleType) -> None:
-        vars(module)["__builtins__"] = {**vars(builtins), "__import__": _import}
+        # A lazy import would take its name straight from a `node_runtime` that the program has imported, so none is lazy here.
+        vars(module)["__builtins__"] = {**vars(builtins), "__import__": _import, "__lazy_import__": _import}
         super().exec_module(module)
 
 
@@ -56,8 +55,6 @@ class _Finder:
 
     def find_spec(self, name: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
         if name == _OTHER_NAME:
-            from importlib.util import spec_from_file_location
-
             spec = spec_from_file_location(name, _INIT_FILE)
         elif name.startswith(("votesync.", "votesync_cli.")) and _is_hidden():
             spec = PathFinder.find_spec(name, path, target)

@@ -3,9 +3,16 @@
 import gc
 import os
 import sys
+lazy import signal
+lazy import threading
+
+lazy from votesync_cli.commands import app
+lazy from votesync_cli.output.streams import tolerate_closed_pipes
 
 _INTERRUPTED = 130
 _GC_THRESHOLD = 250_000  # new objects between two collections: more than the modules, or a window of decoded rounds, consist of
+# In this process, all imports in these packages are lazy. Docker's SDK and others learn from a failed import what is missing.
+_LAZY_IMPORTERS = {"votesync_cli", "votesync", "node_runtime", "typer", "rich", "pydantic", *sys.stdlib_module_names}
 
 
 def main() -> None:
@@ -17,16 +24,14 @@ def main() -> None:
 
 
 def _run() -> None:
-    import signal
-
     gc.set_threshold(_GC_THRESHOLD)
     # An import may turn KeyboardInterrupt into another error, or ignore it. So while there is nothing to undo, just exit.
     while_running = signal.getsignal(signal.SIGINT)
     while_idle = _exit_at_once if while_running is signal.default_int_handler else while_running
     signal.signal(signal.SIGINT, while_idle)
-    from votesync_cli.commands.app import main as run
-    from votesync_cli.output.streams import tolerate_closed_pipes
-
+    sys.set_lazy_imports_filter(lambda importer, *_: str(importer).partition(".")[0] in _LAZY_IMPORTERS)
+    sys.set_lazy_imports("all")
+    run = app.main
     tolerate_closed_pipes()
     sys.unraisablehook = _repeat_ignored_interrupt
     try:
@@ -43,9 +48,6 @@ def _exit_at_once(*_: object) -> None:
 
 def _repeat_ignored_interrupt(ignored: sys.UnraisableHookArgs) -> None:
     """Send Ctrl-C again if it arrived in a finalizer or a callback, where Python would print it and carry on."""
-    import signal
-    import threading
-
     if ignored.exc_type is not KeyboardInterrupt:
         sys.__unraisablehook__(ignored)
         return

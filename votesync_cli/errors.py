@@ -3,9 +3,8 @@
 The exit codes are explained in docs/reference/exit-codes.md.
 """
 
-import contextlib
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from difflib import get_close_matches
 
 OPEN_FILES_HINT = "Allow more open files: ulimit -n 8192"
@@ -134,16 +133,3 @@ def advise_on_taken_port(port: int) -> str:
     commands = {"darwin": f"lsof -nP -iTCP:{port} -sTCP:LISTEN", "win32": f"netstat -ano | findstr :{port}"}
     command = commands.get(sys.platform, f"ss -ltnp 'sport = :{port}'")
     return f"Stop the program that uses it (`{command}` shows it), or publish another port (`up --publish PORT`, {own})."
-
-
-@contextlib.contextmanager
-def importing() -> Iterator[None]:
-    """Return a context manager for a block that imports packages.
-
-    Raises:
-        EnvironmentFault: A package that the block imports is missing.
-    """
-    try:
-        yield
-    except ImportError as error:
-        raise EnvironmentFault(f"The Python package {error.name} is not installed.", "Install votesync again.") from None

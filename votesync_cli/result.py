@@ -5,6 +5,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Protocol
 
+lazy from rich.cells import cell_len
+
 from node_runtime.protocol.formatting import plural as plural
 from votesync_cli.output.escapes import escape_text as escape_text
 from votesync_cli.support.debug_log import suppress_and_log
@@ -64,8 +66,6 @@ PagePart = str | Table | Quote | FileContent
 
 def align_table(table: Table) -> list[str]:
     """Return the lines of a table, for a message that is only text."""
-    from rich.cells import cell_len  # only now, so that commands start quickly
-
     rows = [tuple(map(str.upper, table.columns)), *table.rows]
     columns = []
     for name, cells in zip(table.columns, zip(*rows, strict=True), strict=True):

@@ -190,7 +190,7 @@ class FrameReader:
         chunk_offset = offset
         while chunk_offset < self._size:
             chunk = self._storage.pread(self._handle, _SCAN_BYTES + len(FRAME_MAGIC), chunk_offset)
-            position = chunk.find(FRAME_MAGIC)
+            position = chunk.find(FRAME_MAGIC) if FRAME_MAGIC[0] in chunk else -1  # one byte is much quicker to rule out
             while position >= 0:
                 if (chunk_offset + position) % 8 == 0:
                     frame = self.frame_at(chunk_offset + position)

@@ -9,6 +9,7 @@ import socket
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+lazy import tempfile
 
 SOCKET_NAME = "admin.sock"
 UNREACHABLE = "cannot reach a node"  # tells this client's own error from a node's refusal
@@ -105,8 +106,6 @@ def short_socket_path(data_dir: str) -> Iterator[str]:
         finally:
             os.close(directory)
     else:
-        import tempfile  # imported here, as it would double the start-up time of a healthcheck
-
         with tempfile.TemporaryDirectory() as temporary:
             link = os.path.join(temporary, "d")
             os.symlink(os.path.abspath(data_dir), link)

@@ -13,6 +13,7 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 from typing import BinaryIO
+lazy import ctypes
 
 from node_runtime.errors import ConfigError
 from node_runtime.platform import RESOURCE_ERRORS, find_hole, seek_data
@@ -160,8 +161,6 @@ def punch_hole(handle: int, start: int, size: int) -> None:
     """
     if sys.platform != "linux":
         raise OSError(errno.ENOTSUP, "only Linux can free the beginning of a file")
-    import ctypes  # here, since it would slow down the start of every node
-
     libc = ctypes.CDLL(None, use_errno=True)
     fallocate = getattr(libc, "fallocate64", None) or libc.fallocate
     if fallocate(handle, _KEEP_SIZE | _PUNCH_HOLE, ctypes.c_longlong(start), ctypes.c_longlong(size)):

@@ -38,16 +38,16 @@ def has_uvloop(requirements, environment):
 @pytest.mark.parametrize(
     ("platform", "has_wheel"),
     [
-        ("cpython 3.11 linux x86_64", True),
+        ("cpython 3.15 linux x86_64", True),
         ("cpython 3.15 linux aarch64", True),
-        ("cpython 3.13 darwin arm64", True),
-        ("cpython 3.13 darwin x86_64", True),
+        ("cpython 3.15 darwin arm64", True),
+        ("cpython 3.15 darwin x86_64", True),
         ("cpython 3.16 linux x86_64", False),
-        ("cpython 3.13 linux armv7l", False),
-        ("cpython 3.13 freebsd14 arm64", False),
-        ("cpython 3.13 cygwin x86_64", False),
-        ("cpython 3.13 win32 AMD64", False),
-        ("pypy 3.11 linux x86_64", False),
+        ("cpython 3.15 linux armv7l", False),
+        ("cpython 3.15 freebsd14 arm64", False),
+        ("cpython 3.15 cygwin x86_64", False),
+        ("cpython 3.15 win32 AMD64", False),
+        ("pypy 3.15 linux x86_64", False),
     ],
 )
 def test_uvloop_is_installed_where_it_has_a_wheel_and_the_extra_adds_it_elsewhere(platform, has_wheel):

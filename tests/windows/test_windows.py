@@ -1,10 +1,13 @@
 """The command line on the real Python for Windows, which Wine runs on Linux, with a Docker Engine."""
 
+import atexit
 import json
 import os
 import re
 import shutil
 import subprocess
+import tempfile
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -50,9 +53,23 @@ def require_windows():
         pytest.skip(f"there is no Python for Windows in {HOME}: bash tests/windows/make.sh says what it needs")
 
 
+@cache
+def prepare_source():
+    """Return the checkout. Until conda-forge has Python 3.15 for Windows, return a copy without the keyword `lazy`."""
+    if not (HOME / "python" / "python314.dll").exists():
+        return ROOT
+    copy = Path(tempfile.mkdtemp(prefix="votesync-windows-"))
+    atexit.register(shutil.rmtree, copy)
+    for name in "node_runtime", "votesync", "votesync_cli", "templates", "tests/windows":
+        shutil.copytree(ROOT / name, copy / name, ignore=shutil.ignore_patterns("__pycache__"))
+    for path in copy.rglob("*.py"):
+        path.write_bytes(re.sub(rb"(?m)^lazy |^ +sys\.set_lazy_imports.*\n", b"", path.read_bytes()))
+    return copy
+
+
 def run_module(directory, *words, **variables):
     """Run a module of this checkout in the Python for Windows."""
-    here = {"WINEPREFIX": str(HOME / "wine"), "WINEDEBUG": "-all", "PYTHONPATH": f"Z:{ROOT}".replace("/", "\\")}
+    here = {"WINEPREFIX": str(HOME / "wine"), "WINEDEBUG": "-all", "PYTHONPATH": f"Z:{prepare_source()}".replace("/", "\\")}
     return subprocess.run(
         ["wine", str(HOME / "python" / "python.exe"), "-m", *words],
         cwd=directory,

@@ -9,6 +9,7 @@ from typing import Annotated, Any
 
 import typer
 from typer.core import TyperCommand
+lazy from typer.completion import completion_init  # type: ignore[attr-defined]  # not exported by Typer
 
 from votesync_cli.cluster.engines.selection import ENGINES
 from votesync_cli.commands import completions
@@ -16,6 +17,8 @@ from votesync_cli.commands.typer_adapter import CommandApp, VotesyncGroup
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.output.advice import quote_word
 from votesync_cli.output.progress import print_note
+lazy from node_runtime.protocol.fault_kinds import FAULT_KINDS
+lazy from votesync_cli.support.version import full_version
 
 # Each command has the module that defines it, and its summary for `votesync --help` and TAB completion.
 COMMANDS = {
@@ -92,8 +95,6 @@ SYNONYMS = {
 
 def suggest_command(word: str) -> str:
     """Return the command that `word` probably stands for, or "" if none is similar."""
-    from node_runtime.protocol.fault_kinds import FAULT_KINDS  # here, so that other commands do not load it
-
     synonyms = SYNONYMS | {name: f"fault {name}" for name in (*FAULT_KINDS, "heal")}
     word = word.lower()
     if word in synonyms or word in COMMANDS:
@@ -162,7 +163,7 @@ _ENGINES = ("auto", *ENGINES)
 
 def _store_option(ctx: typer.Context, param: typer.CallbackParam, value: Any) -> None:
     """Store a global option in the context. A value given after the command overrides one given before it."""
-    if value is not None:
+    if value not in (None, False):
         ctx.obj = replace(ctx.obj, **{str(param.name): value})
 
 
@@ -180,32 +181,25 @@ def _store_file_option(ctx: typer.Context, param: typer.CallbackParam, value: An
     _store_option(ctx, param, files[-1])
 
 
-def _store_plain_option(ctx: typer.Context, param: typer.CallbackParam, value: Any) -> None:
-    """Store `--plain`. Any value of VOTESYNC_PLAIN other than 0, no, false or off also turns it on."""
-    wanted = os.environ.get("VOTESYNC_PLAIN", "").lower() not in {"", "0", "no", "false", "off"}
-    _store_option(ctx, param, value or wanted or None)
-
-
 def _global_option(*names: str, callback: Any = _store_option, **settings: Any) -> Any:
     return typer.Option(*names, callback=callback, expose_value=False, **settings)
 
 
-def _parse_engine(name: str) -> str:
-    if name not in _ENGINES:
-        raise typer.BadParameter(f"{name!r} is not one of {', '.join(map(repr, _ENGINES))}.")
-    return name
+def _store_engine_option(ctx: typer.Context, param: Any, value: str | None) -> None:
+    if value not in (None, *_ENGINES):
+        raise typer.BadParameter(f"{value!r} is not one of {', '.join(map(repr, _ENGINES))}.", ctx, param)
+    _store_option(ctx, param, value)
 
 
 def _print_version(wanted: bool) -> None:
     if wanted:
-        from votesync_cli.support.version import full_version
-
         typer.echo(f"votesync {full_version()}")
         raise typer.Exit
 
 
 @app.callback()
 def root(
+    ctx: typer.Context,
     project: Annotated[
         str | None, _global_option("-p", "--project-name", metavar="NAME", help="Project name; default: the directory's name.")
     ] = None,
@@ -224,20 +218,17 @@ def root(
         str | None,
         _global_option(
             "--engine",
-            parser=_parse_engine,
+            callback=_store_engine_option,
             metavar=f"[{'|'.join(_ENGINES)}]",
             help="Where to run the services; default: auto.",
             autocompletion=completions.from_choices(*_ENGINES),
         ),
     ] = None,
-    json: Annotated[bool | None, _global_option("--json", help="Print JSON Lines.")] = None,
-    no_color: Annotated[bool | None, _global_option("--no-color", help="Disable colors (or NO_COLOR=1).")] = None,
+    json: Annotated[bool, _global_option("--json", help="Print JSON Lines.")] = False,
+    no_color: Annotated[bool, _global_option("--no-color", help="Disable colors (or NO_COLOR=1).")] = False,
     plain: Annotated[
-        bool | None,
-        _global_option(
-            "--plain", callback=_store_plain_option, help="Print plain sentences, for screen readers (or VOTESYNC_PLAIN=1)."
-        ),
-    ] = None,
+        bool, _global_option("--plain", help="Print plain sentences, for screen readers (or VOTESYNC_PLAIN=1).")
+    ] = False,
     version: Annotated[
         bool, typer.Option("--version", callback=_print_version, is_eager=True, help="Show the version.")
     ] = False,
@@ -246,12 +237,12 @@ def root(
 
     `votesync COMMAND --help` shows the options of a command, and examples.
     """
+    if os.environ.get("VOTESYNC_PLAIN", "").lower() not in {"", "0", "no", "false", "off"}:
+        ctx.obj = replace(ctx.obj, plain=True)
 
 
 def main() -> None:
     """Run the `votesync` command line."""
     if "_VOTESYNC_COMPLETE" in os.environ:
-        from typer.completion import completion_init  # type: ignore[attr-defined]  # not exported by Typer
-
         completion_init()
     app(prog_name="votesync")

@@ -22,6 +22,7 @@ from votesync_cli.operations.load_here import forward_to_node, run_load_generato
 from votesync_cli.output.progress import print_progress
 from votesync_cli.result import CommandResult
 from votesync_cli.views.bench.figures import LoadPlan, build_bench_result, parse_load_report
+lazy from votesync_cli.views.bench.live_table import live_table
 
 ClientsOption = Annotated[int, typer.Option("--clients", metavar="N", help="Number of sessions, spread over the nodes.")]
 InFlightOption = Annotated[int, typer.Option("--in-flight", metavar="N", help="Unacknowledged messages per session.")]
@@ -89,6 +90,4 @@ def _show_live_table(
     """Return a context that shows how fast the shared file grows, if it is on this machine and stderr is a terminal."""
     if global_options.json or not global_options.can_redraw or not sys.stderr.isatty() or is_remote(global_options, project):
         return contextlib.nullcontext()
-    from votesync_cli.views.bench.live_table import live_table
-
     return live_table(project, seconds, color=global_options.color)

@@ -27,6 +27,7 @@ from votesync_cli.verify.decision import decide
 from votesync_cli.verify.finding import Code, Question, on_run
 from votesync_cli.verify.next_step import format_next_step
 from votesync_cli.verify.verdict import Report
+lazy from votesync_cli.views.page import render_page_text
 
 SeedOption = Annotated[int | None, typer.Option("--seed", metavar="N", help="Repeat the faults of an earlier run.")]
 LengthOption = Annotated[
@@ -122,6 +123,4 @@ def _parse_kinds(text: str | None) -> tuple[str, ...]:
 
 
 def _render_text(page: Sequence[PagePart]) -> str:
-    from votesync_cli.views.page import render_page_text  # rich would slow down `--help`
-
     return render_page_text(page)

@@ -5,6 +5,7 @@ from pathlib import PurePath
 from typing import Annotated, Literal, get_args
 
 import typer
+lazy from typer.completion import get_completion_script  # type: ignore[attr-defined]  # not exported by Typer
 
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
@@ -25,8 +26,6 @@ def completion(global_options: GlobalOptions, shell: ShellArgument = None) -> Sa
       source <(votesync completion bash)    in ~/.bashrc, or in ~/.zshrc with zsh
       votesync completion fish > ~/.config/fish/completions/votesync.fish
     """
-    from typer.completion import get_completion_script  # type: ignore[attr-defined]  # not exported by Typer
-
     name = shell or PurePath(os.environ.get("SHELL", "")).name
     if name not in SHELLS:
         raise UsageError(f"Completion is not available for the shell {name!r}.", f"Choose {', '.join(SHELLS)}.")

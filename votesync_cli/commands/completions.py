@@ -15,6 +15,7 @@ from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, find_sour
 from votesync_cli.cluster.project.spec import parse_node_service_name
 from votesync_cli.errors import VotesyncError
 from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
+lazy from votesync_cli.chaos.fault_parser import ROLES
 
 _MAX_CHARACTERS = 1024 * 1024  # characters of a compose file that are searched
 _SERVICE = re.compile(r"(?m)^( +|\t)([\w.-]+):[ \t]*(?:#.*)?$")
@@ -34,8 +35,6 @@ def from_choices(*choices: str) -> Completer:
 
 def nodes(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete a node's id, service name or role."""
-    from votesync_cli.chaos.fault_parser import ROLES  # here, since every command loads this module
-
     names = [name for name in _read_service_names(ctx) if not name.startswith("client_")]
     # Beside the nodes of a generated file, any other name is that of another service.
     services = [name for name in names if parse_node_service_name(name) is not None] or names

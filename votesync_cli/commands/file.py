@@ -32,6 +32,9 @@ from votesync_cli.output.progress import print_warning
 from votesync_cli.output.streams import stop_if_output_is_closed
 from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.support.jsonlines import pick_attributes
+lazy from node_runtime.client.places import ClusterLocation, Locator
+lazy from votesync.read_blocking import read_chunks
+lazy from votesync_cli.operations.sending.access_file import load_access
 
 Chunks = Generator[bytes]
 
@@ -130,10 +133,6 @@ def _print_lines_as_json(chunks: Iterable[bytes]) -> None:
 
 def _read_from_nodes(access: Path, cursor: Cursor, *, follow: bool) -> Chunks:
     """Yield the file as the nodes of an access file send it."""
-    from node_runtime.client.places import ClusterLocation, Locator
-    from votesync.read_blocking import read_chunks
-    from votesync_cli.operations.sending.access_file import load_access
-
     locator = Locator(access)
     locator.cached_location = ClusterLocation(load_access(access))
     try:

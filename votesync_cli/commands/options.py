@@ -97,10 +97,10 @@ def parse_point_in_time(text: str, now: float) -> float:
         raise UsageError(f"--since cannot be {text!r}.", hint) from None
 
 
-def _check_node_command(command: str | None) -> str | None:
+def _check_node_command(ctx: typer.Context, param: Any, command: str | None) -> str | None:
     """Reject a number as the value of `--node`: the user meant `--nodes`."""
     if command is not None and command.strip().isdigit():
-        raise typer.BadParameter(f"{command!r} is not a command. Did you mean '--nodes {command}'?")
+        raise typer.BadParameter(f"{command!r} is not a command. Did you mean '--nodes {command}'?", ctx, param)
     return command
 
 

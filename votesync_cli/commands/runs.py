@@ -29,6 +29,7 @@ from votesync_cli.output.progress import print_note, print_progress
 from votesync_cli.result import CommandResult, Said, format_size
 from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.support.jsonlines import parse_json_lines
+lazy from votesync_cli.evidence.runs.pack import archive_name, pack_run
 
 runs = CommandApp(
     invoke_without_command=True,
@@ -125,8 +126,6 @@ def pack(
       votesync runs pack
       votesync runs pack latest -o homework.tar.gz
     """
-    from votesync_cli.evidence.runs.pack import archive_name, pack_run
-
     runs_dir = find_runs_directory(compose_sources(global_options))
     record = _find_run(runs_dir, run)
     if record.state == "open" and record.path.parent == runs_dir:

@@ -37,6 +37,7 @@ from votesync_cli.views.timeline.diagram import WHOLE_RUN, DiagramScope, Timelin
 from votesync_cli.views.timeline.shiviz import render_shiviz as as_shiviz
 from votesync_cli.views.timeline.svg import render_svg as as_svg
 from votesync_cli.views.timeline.verdict import read_verdict
+lazy from votesync_cli.views.tui import application, reading
 
 MAX_SVG_ROUNDS = 300  # with more, a static picture is hard to read
 
@@ -200,7 +201,5 @@ def _show_diagram(diagram: Timeline, global_options: GlobalOptions) -> Timeline 
     """Show the diagram in a scrollable view and return 0. Without a terminal, return the diagram to be printed."""
     if not global_options.interactive:
         return diagram
-    from votesync_cli.views.tui import application, reading
-
     application.run_app(lambda: reading.TimelineApp(diagram), global_options)
     return 0

@@ -25,6 +25,9 @@ from votesync_cli.verify.readers.unanswered import find_unanswered
 from votesync_cli.views.top.custom_writer import build_custom_who_result
 from votesync_cli.views.top.snapshot import ClusterSnapshot, RoundMeter, build_who_result
 from votesync_cli.views.top.watch import HISTORY_SECONDS, ClusterControls, take_cluster_snapshot
+lazy from votesync_cli.views.top import screen as cluster
+lazy from votesync_cli.views.top.text import print_changes
+lazy from votesync_cli.views.tui import application
 
 _SEARCHED_LINES = 2000  # at the end of a custom node's output, for its last critical section
 
@@ -51,17 +54,12 @@ def top(global_options: GlobalOptions, once: OnceOption = False, interval: Inter
         query_node_statuses(engine, project, timeout)  # fails at once if the project has no nodes on this engine
         controls = ClusterControls(global_options, engine, project, interval)
         if global_options.interactive:  # the full-screen view
-            from votesync_cli.views.top import screen as cluster
-            from votesync_cli.views.tui import application
-
             application.run_app(lambda: cluster.TopApp(controls), global_options)
         elif global_options.json:  # a stream of snapshots
             for snapshot in controls.follow(RoundMeter(), Sampler()):
                 yield snapshot
                 stop_if_output_is_closed()
         else:  # a terminal that cannot be redrawn, as with --plain: print only what changes
-            from votesync_cli.views.top.text import print_changes
-
             print_changes(controls.follow(RoundMeter(), Sampler()), global_options)
 
 

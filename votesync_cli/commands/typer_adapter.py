@@ -12,11 +12,12 @@ import re
 import sys
 import tempfile
 import traceback
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from copy import copy
 from dataclasses import fields
 from itertools import takewhile
-from typing import Any
+from typing import Annotated, Any, get_args, get_origin
+lazy import json
 
 import typer
 from typer.core import TyperCommand, TyperGroup
@@ -28,9 +29,12 @@ from votesync_cli.output.progress import print_progress
 from votesync_cli.output.streams import OutputClosed, configure_streams
 from votesync_cli.output.wrapping import format_for_stderr
 from votesync_cli.support.debug_log import log_suppressed_error
+lazy from votesync_cli.operations.interruption import report_interruption
+lazy from votesync_cli.views import page
 
 # A command's function returns a `Result`, an iterator of results, or an exit code.
 CommandFunction = Callable[..., Any]
+_TEXT_TYPES = str, str | None, list[str], list[str] | None
 
 # The sections of a command's help, from the most common options to the least common.
 _SECTION_ORDER = (
@@ -44,14 +48,55 @@ _SECTION_ORDER = (
 )
 
 
-class VotesyncCommand(TyperCommand):
-    """A Click command that also accepts the global options."""
+class _ParameterMixin:
+    """Adds the global options to a command or a group, and lets Typer convert only the values that need it.
+
+    Typer would also convert defaults and plain text. For that it imports pydantic, which takes a quarter of a short command.
+    """
+
+    callback: Any
+    no_args_is_help: bool
+    _parser: Any = None
+    _skipped: Collection[str] = ()
 
     def get_params(self, ctx: Any) -> list[Any]:
-        """Return the command's own parameters and the global options."""
-        return _with_global_options(super().get_params(ctx), ctx)
+        """Return the own parameters and the global options. During `parse_args`, these are the ones to convert."""
+        own = super().get_params(ctx)  # type: ignore[misc]  # Click's class follows the mixin
+        return [param for param in _with_global_options(own, ctx) if param.name not in self._skipped]
 
-    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+    def make_parser(self, ctx: Any) -> Any:
+        """Return a parser that knows all parameters."""
+        return self._parser or super().make_parser(ctx)  # type: ignore[misc]  # likewise
+
+    def parse_args(self, ctx: Any, args: list[str]) -> Any:
+        """Put the values into the context, and return the remaining words."""
+        if not ctx.resilient_parsing and (args or not self.no_args_is_help):  # otherwise all parameters are listed
+            self._choose_skipped(ctx, args)
+        try:
+            return super().parse_args(ctx, args)  # type: ignore[misc]  # likewise
+        finally:
+            self._parser = None
+            self._skipped = ()
+
+    def _choose_skipped(self, ctx: Any, args: list[str]) -> None:
+        self._parser = self.make_parser(ctx)
+        given = {name: value for name, value in self._parser.parse_args(list(args))[0].items() if value is not None}
+        if "help" in given:
+            return
+        texts = _list_text_parameters(ctx.find_root().command.callback) | _list_text_parameters(self.callback)
+        params = self.get_params(ctx)
+        for param in (param for param in params if param.name in given and param.name in texts):
+            value = given[param.name] if isinstance(given[param.name], str) else list(given[param.name])
+            value = param.callback(ctx, param, value) if param.callback else value
+            if param.expose_value:
+                ctx.params[param.name] = value
+        self._skipped = [param.name for param in params if (param.name in texts if param.name in given else not param.required)]
+
+
+class VotesyncCommand(_ParameterMixin, TyperCommand):
+    """A command without subcommands."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> Any:
         """Parse the arguments, with helpful errors for `-n 3`, `up 3` and for missing quotes: `--node python my_node.py`."""
         if ctx.resilient_parsing:  # TAB completion
             return super().parse_args(ctx, args)
@@ -94,14 +139,10 @@ class VotesyncCommand(TyperCommand):
         return [(param.metavar, param.help or "") for param in params if param.param_type_name == "argument"]
 
 
-class VotesyncGroup(TyperGroup):
+class VotesyncGroup(_ParameterMixin, TyperGroup):
     """A command with subcommands, such as `votesync runs show`. With `invoke_without_command`, the first is the default."""
 
-    def get_params(self, ctx: Any) -> list[Any]:
-        """Return the group's own parameters and the global options."""
-        return _with_global_options(super().get_params(ctx), ctx)
-
-    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+    def parse_args(self, ctx: Any, args: list[str]) -> Any:
         """Add the default subcommand if none is named. A subcommand's options may come before it: `runs --keep 5 prune`."""
         if ctx.parent is not None and not ctx.resilient_parsing:
             index = self._find_subcommand(ctx, args)
@@ -231,6 +272,13 @@ def _as_callback(function: CommandFunction) -> Callable[..., None]:
     return call
 
 
+def _list_text_parameters(callback: Callable[..., Any] | None) -> set[str]:
+    """Return the names of the parameters that a function gets as they were typed."""
+    parameters = inspect.signature(callback).parameters.values() if callback else ()
+    declared = {each.name: get_args(each.annotation) for each in parameters if get_origin(each.annotation) is Annotated}
+    return {name for name, (kind, option) in declared.items() if kind in _TEXT_TYPES and not option.parser}
+
+
 def _run(function: CommandFunction, global_options: GlobalOptions, own: dict[str, Any]) -> int:
     """Call a command's function and print its results as they come. Return the first exit code that is not 0."""
     configure_streams(json=global_options.json)
@@ -242,8 +290,6 @@ def _run(function: CommandFunction, global_options: GlobalOptions, own: dict[str
         exit_codes = [_print_result(result, global_options) for result in results]
         return next((code for code in exit_codes if code), 0)
     except KeyboardInterrupt:  # a command that knows more about what it leaves raises `Interrupted` instead
-        from votesync_cli.operations.interruption import report_interruption
-
         report_interruption(global_options)
         raise
     except OutputClosed:
@@ -255,13 +301,9 @@ def _run(function: CommandFunction, global_options: GlobalOptions, own: dict[str
 def _print_result(result: Any, global_options: GlobalOptions) -> int:
     """Print a result as JSON Lines or as text. Return its exit code."""
     if global_options.json:
-        import json
-
         for row in result.to_json():
             sys.stdout.write(json.dumps(row, ensure_ascii=False, default=str) + "\n")
     else:
-        from votesync_cli.views import page
-
         page.show_result(result, global_options)
     sys.stdout.flush()
     for line in getattr(result, "errors", ()):

@@ -26,6 +26,7 @@ from votesync_cli.verify.decision import decide
 from votesync_cli.verify.finding import Code, Question, on_run
 from votesync_cli.verify.rules import self_test as selftest
 from votesync_cli.verify.verdict import Report
+lazy from votesync_cli.views.terminal import SHOW_CURSOR, restore_on_signals
 
 PROGRESS_MIN_SIZE = 32 * 1024 * 1024  # bytes; checking a smaller file shows no progress
 
@@ -114,8 +115,6 @@ def _show_progress(global_options: GlobalOptions, size: int) -> Iterator[Callabl
     if size < PROGRESS_MIN_SIZE or not global_options.can_redraw or not sys.stderr.isatty():
         yield None
         return
-    from votesync_cli.views.terminal import SHOW_CURSOR, restore_on_signals
-
     bar = typer.progressbar(length=size, label="Checking", file=sys.stderr)  # it hides the cursor
     with restore_on_signals(sys.stderr, lambda: f"\n{SHOW_CURSOR}"), bar:
         yield lambda done: bar.update(done - bar.pos)

@@ -27,6 +27,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.output.progress import print_progress
 from votesync_cli.result import CommandResult, Table
 from votesync_cli.support import system
+lazy from votesync_cli.demo.player import DemoPlayer
 
 NamesArgument = Annotated[
     list[str] | None,
@@ -79,8 +80,6 @@ def _play(global_options: GlobalOptions, names: Sequence[str], *, auto: bool, ke
 
     Raises: VotesyncError if a step fails; Interrupted. In both cases the cluster has been removed.
     """
-    from votesync_cli.demo.player import DemoPlayer
-
     _prepare_environment(global_options, kept)
     # Closing the terminal ends the demo like Ctrl-C. SIGINT is set too, since a shell ignores it for background
     # jobs.

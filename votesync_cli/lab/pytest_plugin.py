@@ -7,8 +7,8 @@
 A test fails if the result of `verify` is FAIL, whatever else it checks. pytest's report of a failure has the counterexample,
 the last votes and the location of the recorded run.
 
-pytest imports this module whenever it starts, so everything else is imported when a test needs it. For the same
-reason it uses nothing that old versions of pytest lack.
+pytest imports this module whenever it starts, so everything else is imported when a test needs it. A `lazy` import would not
+do that, because pytest looks at every name of a plugin.
 """
 
 import sys
@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
+import votesync_cli
 from votesync.own_runtime import add_finder_if_hidden
 
 if TYPE_CHECKING:
@@ -30,11 +31,10 @@ votesync_cli.Cluster; verify=False leaves the shared file unchecked."""
 """The description of the marker `votesync` that `pytest --markers` prints."""
 LAST_ROUNDS = 10
 """How many rounds the report of a failed test shows."""
-# Attributes of a test item. pytest has a stash for that, but only since version 7.
-_CLUSTER = "_votesync_cluster"
-_FAILED = "_votesync_failed"
-_TAKEN = "_votesync_taken"  # the cluster whose check has begun
-_UNVERIFIED = "_votesync_unverified"  # the cluster whose check has given neither PASS nor FAIL
+_CLUSTER: pytest.StashKey[Cluster] = pytest.StashKey()
+_FAILED: pytest.StashKey[bool] = pytest.StashKey()
+_TAKEN: pytest.StashKey[Cluster] = pytest.StashKey()  # the cluster whose check has begun
+_UNVERIFIED: pytest.StashKey[Cluster] = pytest.StashKey()  # the cluster whose check has given neither PASS nor FAIL
 _WARNINGS = "votesync_warnings"  # an attribute of a report, since those also arrive from the workers of xdist
 # A mock of the test can make the check raise any error, also that of `pytest.fail`, which is no Exception.
 _CHECK_ERRORS = Exception, pytest.fail.Exception
@@ -61,27 +61,25 @@ def _marker_options(item: pytest.Item) -> dict[str, Any]:
 
 
 @pytest.fixture
-def votesync(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Cluster]:
+def votesync(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[votesync_cli.Cluster]:
     """Yield a fresh, running cluster, which is removed after the test. `@pytest.mark.votesync(nodes=3)` sets its options.
 
     pytest supplies the fixtures `request` and `tmp_path`. The directory of the cluster is below `tmp_path`.
     """
-    from votesync_cli import Cluster
-
     options = _marker_options(request.node)
     options.pop("verify", None)
     directory = Path(tempfile.mkdtemp(prefix="votesync-", dir=tmp_path))  # unique, since containers are named after it
-    cluster = Cluster(directory=directory, **options)
+    cluster = votesync_cli.Cluster(directory=directory, **options)
     cluster.up()
-    setattr(request.node, _CLUSTER, cluster)
+    request.node.stash[_CLUSTER] = cluster
     yield cluster
-    cluster.close(keep=getattr(request.node, _FAILED, False))
+    cluster.close(keep=request.node.stash.get(_FAILED, False))
 
 
 @pytest.hookimpl(hookwrapper=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Iterator[None]:
     """After a test function that passes: fail it if the result of `verify` is FAIL."""
-    outcome = yield
+    outcome: Any = yield
     cluster = _take_unverified_cluster(pyfuncitem, outcome)
     if cluster is None:
         return
@@ -90,7 +88,7 @@ def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Iterator[None]:
     try:
         report = cluster.verify()
     except VotesyncError as error:
-        _fail(outcome, error)
+        outcome.force_exception(error)
         return
     _apply_verdict(pyfuncitem, outcome, cluster, report)
 
@@ -119,12 +117,12 @@ def pytest_runtest_call(item: pytest.Item) -> Iterator[None]:
 
 def _take_unverified_cluster(item: pytest.Item, outcome: Any) -> Cluster | None:
     """Return the cluster of a test that has passed, if it has to be verified. Each cluster is returned only once."""
-    cluster: Cluster | None = getattr(item, _CLUSTER, None)
-    if cluster is None or getattr(item, _TAKEN, None) is cluster or not _marker_options(item).get("verify", True):
+    cluster = item.stash.get(_CLUSTER, None)
+    if cluster is None or item.stash.get(_TAKEN, None) is cluster or not _marker_options(item).get("verify", True):
         return None
     if outcome.excinfo is not None or getattr(item, "_excinfo", None):  # a `TestCase` stores its failure instead of raising it
         return None
-    setattr(item, _TAKEN, cluster)  # a plugin may run the same item again, with a new cluster
+    item.stash[_TAKEN] = cluster  # a plugin may run the same item again, with a new cluster
     return cluster
 
 
@@ -149,7 +147,7 @@ def _apply_verdict(item: pytest.Item, outcome: Any, cluster: Cluster, report: Re
     """Fail a test after FAIL, and otherwise add the result to its report. A test may leave its cluster broken on purpose."""
     sentence = report.conclusion.sentence
     if report.verdict == "FAIL":
-        _fail(outcome, pytest.fail.Exception(sentence, pytrace=False))
+        outcome.force_exception(pytest.fail.Exception(sentence, pytrace=False))
     elif report.verdict == "PASS":
         item.add_report_section("call", "votesync verify", f"{report.sentence}\n{sentence}")
     else:
@@ -158,14 +156,7 @@ def _apply_verdict(item: pytest.Item, outcome: Any, cluster: Cluster, report: Re
 
 def _note_unverified(item: pytest.Item, cluster: Cluster, reason: str) -> None:
     item.add_report_section("call", "votesync verify", f"Not verified: {reason}")
-    setattr(item, _UNVERIFIED, cluster)
-
-
-def _fail(outcome: Any, error: BaseException) -> None:
-    """Fail a test from within a hook wrapper. Before pluggy 1.1 that is done by raising the error."""
-    if not hasattr(outcome, "force_exception"):
-        raise error
-    outcome.force_exception(error)
+    item.stash[_UNVERIFIED] = cluster
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -173,13 +164,13 @@ def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) ->
     """Add the cluster's verdict and last votes to the report of a failed test."""
     outcome: Any = yield
     report = outcome.get_result()
-    cluster = getattr(item, _CLUSTER, None)
+    cluster = item.stash.get(_CLUSTER, None)
     if report.failed and report.when == "call" and cluster is not None:
-        setattr(item, _FAILED, True)
+        item.stash[_FAILED] = True
         report.sections += _failure_sections(cluster)
     unused_source = sys.modules.get("votesync_cli.lab.unused_source")
     warnings = [] if unused_source is None else list(unused_source.printed_warnings)
-    if cluster is not None and getattr(item, _UNVERIFIED, None) is cluster:
+    if cluster is not None and item.stash.get(_UNVERIFIED, None) is cluster:
         parent = item.nodeid.rpartition("::")[0]
         warnings.append(f"votesync could not verify some tests of {parent}. `pytest -rP` says why.")
     if warnings:

@@ -33,6 +33,8 @@ from votesync_cli.operations.verification import check_run
 from votesync_cli.sections.reader import read_sections
 from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.verify.verdict import Report
+lazy from votesync_cli.cluster.engines.docker.partition import set_partition
+lazy from votesync_cli.cluster.engines.local.strays import kill_processes_in
 
 _MAX_LINE = 1 << 20  # bytes
 _TAIL_BYTES = 4096
@@ -149,10 +151,6 @@ class TemporaryCluster(Cluster):
         if self._reservation is not None:
             self._reservation.close()
         if self.is_local and self._work.exists():
-            from votesync_cli.cluster.engines.local.strays import (
-                kill_processes_in,  # the local engine does not exist on Windows
-            )
-
             kill_processes_in(self._work)
 
     def _shorten_paths(self, node: int, text: str) -> str:
@@ -202,8 +200,6 @@ class TemporaryCluster(Cluster):
 
     def partition_network(self, sides: Sequence[Sequence[int]]) -> None:
         """Let the containers of these groups of nodes reach only those of their own group. Raises: EnvironmentFault."""
-        from votesync_cli.cluster.engines.docker.partition import set_partition  # the Docker SDK is slow to import
-
         services = [[node_service_name(node) for node in side] for side in sides]
         set_partition(read_project(self._global_options), services)
 

@@ -28,6 +28,7 @@ from votesync_cli.live.server import build_page_app
 from votesync_cli.output.progress import print_progress
 from votesync_cli.support.debug_log import TimedAction
 from votesync_cli.views.timeline.building import render_whole_run
+lazy from votesync_cli.live import network
 
 DEFAULT_PORT = 8765
 PORTS_TO_TRY = 20  # if the first ports are in use
@@ -60,8 +61,6 @@ def live(
       votesync live --share         students follow on their phones
       votesync live --run latest    a recorded run
     """
-    from votesync_cli.live import network
-
     is_shared = share or address is not None
     server_socket = network.listen("0.0.0.0" if is_shared else "127.0.0.1", port, DEFAULT_PORT, PORTS_TO_TRY)
     bound_port = server_socket.getsockname()[1]

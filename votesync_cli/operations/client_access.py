@@ -13,6 +13,7 @@ from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import EnvironmentFault
 from votesync_cli.output.advice import format_command
 from votesync_cli.support.debug_log import suppress_and_log
+lazy from votesync_cli.cluster.project.certificates import authority_of
 
 
 class ClientKeys(NamedTuple):
@@ -62,8 +63,6 @@ def _detect_host_address() -> str:
 
 def read_client_keys(project: ComposeProject) -> ClientKeys:
     """Return what the project's authority gives to clients. No node has to run for that. Raises: EnvironmentFault."""
-    from votesync_cli.cluster.project.certificates import authority_of
-
     authority = authority_of(project)
     with translate_os_errors(authority.ca_file.parent):
         token = authority.token_file.read_text("ascii").strip()

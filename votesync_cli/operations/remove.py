@@ -25,6 +25,7 @@ from votesync_cli.operations.hard_links import separate_runs
 from votesync_cli.operations.survey import can_read_journals, diagnose_project
 from votesync_cli.output.advice import format_command_line
 from votesync_cli.output.progress import print_progress, report_activity
+lazy from votesync_cli.operations.unwritten import save_unwritten_messages
 
 # Returns the context in which a project's running services are stopped, which protects its file.
 StopGuard = Callable[[Engine, ComposeProject], contextlib.AbstractContextManager[None]]
@@ -140,6 +141,4 @@ def _release_journals(engine: Engine, project: ComposeProject) -> None:
         return
     diagnose_project(engine, project).require(Intent.DISCARD)
     if can_read_journals(engine, project) and not all(map(journals.is_fresh, project.nodes)):
-        from votesync_cli.operations.unwritten import save_unwritten_messages  # imported late: only `down -v` reads journals
-
         save_unwritten_messages(engine, project)

@@ -3,6 +3,8 @@
 import os
 from pathlib import Path
 
+lazy import jinja2
+
 from node_runtime import __version__
 from node_runtime.file_system import is_inside
 from node_runtime.protocol.layout import SHARED_DIR_NAME, STATE_DIR_NAME
@@ -100,8 +102,6 @@ def _warn_of_missing_scripts(project: ComposeProject, directory: Path) -> None:
 
 def _render_readme(project: ComposeProject) -> str:
     """Return the README. It names no setting that a later `up` may change, such as the number of nodes."""
-    import jinja2  # here, since `--help` must be quick
-
     text = template_file("standalone-readme.md.j2").read_text(encoding="utf-8")
     template = jinja2.Template(text, undefined=jinja2.StrictUndefined, trim_blocks=True, keep_trailing_newline=True)
     file_option = "" if project.file.name in FILE_NAMES else f" -f {quote_word(project.file.name)}"

@@ -8,7 +8,7 @@ import os
 from collections.abc import Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
 from node_runtime.file_system import file_size
 from node_runtime.output_lock import REFUSING
@@ -36,9 +36,7 @@ from votesync_cli.output.progress import print_warning
 from votesync_cli.result import plural
 from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.support.majority import is_majority
-
-if TYPE_CHECKING:
-    from votesync_cli.operations.recovery.remains import Remains
+lazy from votesync_cli.operations.recovery.remains import Remains, find_compacted_bytes, read_remains
 
 _STATUS_TIMEOUT = 2.0  # seconds
 _REFUSED_DATA = 1  # the exit code of a node that cannot use its journal or the file
@@ -244,8 +242,6 @@ def _survey_for_hosts(
     needs_reading = place in {Place.BOTH, Place.REPLACEABLE} or (place is Place.HERE and has_data)
     if not needs_reading or not project.node_kind.is_built_in or survey.is_recovery_unfinished:
         return unread
-    from votesync_cli.operations.recovery.remains import read_remains  # imported late: most starts read no journal
-
     remains = remains or read_remains(engine, project, (), quick=True)
     if not remains.has_messages and (is_on_hosts or not has_local_journals):
         return unread
@@ -273,16 +269,10 @@ def _survey_journals(
     if remains is None and not can_read_journals(engine, project):
         return survey
     if survey.is_compacted and not survey.healthy:
-        from votesync_cli.operations.recovery.remains import (
-            find_compacted_bytes,  # imported late, as below: most starts read no journal
-        )
-
         survey = replace(survey, compacted_bytes=find_compacted_bytes(project))
     if remains is None:
         if not (thorough or refused or _looks_incomplete(survey, project)):
             return survey
-        from votesync_cli.operations.recovery.remains import read_remains
-
         try:
             remains = read_remains(engine, project, observed, quick=True)
         except VotesyncError:  # such as a newer format, which the nodes report themselves

@@ -9,6 +9,8 @@ from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import Literal, NamedTuple
 
+lazy from rich.cells import set_cell_size
+
 from votesync_cli.output.escapes import escape_codes
 from votesync_cli.output.wrapping import format_for_stderr
 from votesync_cli.support.debug_log import is_debugging, suppress_and_log
@@ -131,8 +133,6 @@ def is_progress_on_terminal() -> bool:
 def show_status_line(text: str) -> None:
     """On a terminal, show a line that the next one replaces. An empty text erases it."""
     if is_progress_on_terminal():
-        from rich.cells import set_cell_size  # only now, so that commands start quickly
-
         width = (os.get_terminal_size(sys.stderr.fileno()).columns or 80) - 1
         _write(f"\r{set_cell_size(escape_codes(text), width)}\r")
 

@@ -10,6 +10,7 @@ import os
 import select
 import sys
 from typing import Any
+lazy from json import dumps
 
 from votesync_cli.support import system
 
@@ -64,8 +65,6 @@ def _replace_with_ascii(error: UnicodeError) -> tuple[str, int]:
 
 def _replace_with_json_escapes(error: UnicodeError) -> tuple[str, int]:
     """Replace unencodable characters with JSON escapes (`\\ud83d\\ude00`), which a JSON parser restores."""
-    from json import dumps
-
     assert isinstance(error, UnicodeEncodeError)
     return dumps(error.object[error.start : error.end])[1:-1], error.end
 

@@ -14,10 +14,7 @@ from collections import Counter, deque
 from collections.abc import Container, Iterable, Iterator
 from functools import cache
 from types import FrameType, TracebackType
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    import logging
+lazy import logging
 
 WITHOUT_DEBUG_LOG = {"VOTESYNC_DEBUG": "0"}  # for a votesync whose stderr is read by a program
 _MAX_HELD_LINES = 10_000
@@ -153,8 +150,6 @@ _stream = _Stream()
 
 @cache
 def _get_logger() -> logging.Logger:
-    import logging  # here, so that `votesync --help` does not wait for it
-
     handler = logging.StreamHandler(_stream)
     handler.setFormatter(logging.Formatter("debug: %(asctime)s.%(msecs)03d %(message)s", "%H:%M:%S"))
     logger = logging.getLogger("votesync.debug")

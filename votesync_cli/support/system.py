@@ -12,6 +12,12 @@ import signal
 import sys
 from collections.abc import Iterator
 from typing import TextIO
+lazy import atexit
+lazy import ctypes
+lazy import shlex
+lazy import shutil
+lazy import subprocess
+lazy import tempfile
 
 from node_runtime.file_system import REFUSAL_ERRORS, UNSUPPORTED_ERRORS, ignore_refusal
 from node_runtime.platform import IS_POSIX, STOP_SIGNALS, full_fsync, is_readable
@@ -131,7 +137,6 @@ def limit_file_size(pid: int, size: int) -> None:
 
     Raises: OSError, such as ProcessLookupError.
     """
-    import ctypes
     import resource
 
     libc = ctypes.CDLL(None, use_errno=True)
@@ -197,10 +202,6 @@ def stdin_path() -> str:
     """Return a path from which stdin can be read. On Windows this is a temporary copy, deleted at exit."""
     if IS_POSIX:
         return "/dev/stdin"
-    import atexit
-    import shutil
-    import tempfile
-
     directory = tempfile.mkdtemp(prefix="votesync-")
     atexit.register(shutil.rmtree, directory, ignore_errors=True)
     with open(os.path.join(directory, "stdin"), "wb") as copy:
@@ -211,7 +212,6 @@ def stdin_path() -> str:
 def enable_ansi_escapes(stream: TextIO) -> bool:
     """Return whether a terminal supports ANSI escape sequences. On Windows, enable them first."""
     if sys.platform == "win32":
-        import ctypes
         import msvcrt
 
         console = ctypes.c_void_p(msvcrt.get_osfhandle(stream.fileno()))
@@ -230,9 +230,5 @@ def is_broken_pipe(error: OSError) -> bool:
 def shell_quote(text: str) -> str:
     """Quote an argument for this system's shell."""
     if IS_POSIX:
-        import shlex
-
         return shlex.quote(text)
-    import subprocess
-
     return subprocess.list2cmdline([text])

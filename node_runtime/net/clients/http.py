@@ -28,7 +28,7 @@ _PHRASES = {
 _PATHS = b"/health", b"/metrics"
 _METHOD = re.compile(rb"[A-Z]{1,16}(?: |\Z)")
 # The parts of the target match the same characters. Unless each is possessive, a line that does not match takes cubic time.
-_REQUEST_LINE = re.compile(rb"([A-Z]{1,16}) (?>(?:http://[^/ ?]*+)?)([^ ?]++)\S*+ HTTP/1\.\d\r?\Z")
+_REQUEST_LINE = re.compile(rb"([A-Z]{1,16}) (?:http://[^/ ?]*+)?+([^ ?]++)\S*+ HTTP/1\.\d\r?\Z")
 _END_OF_HEAD = re.compile(rb"\n\r?\n")
 _TOKEN = re.compile(rb"\nauthorization:[ \t]*bearer +(\S+)", re.IGNORECASE)
 _ACCEPT = re.compile(rb"\naccept:([^\n]*)", re.IGNORECASE)

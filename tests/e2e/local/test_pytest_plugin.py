@@ -65,12 +65,11 @@ def test_it_is_no_node_of_votesync(votesync):
     assert "1 passed" in done.stdout, done.stdout
 
 
-def test_a_pytest_without_a_stash_runs_other_tests(tmp_path):
-    """pytest 6 loads the plugin too, in projects that have nothing to do with votesync."""
-    (tmp_path / "no_stash.py").write_text("import pytest\ndel pytest.StashKey, pytest.Stash\n")
+def test_the_plugin_imports_no_cluster_for_other_tests(tmp_path):
     file = tmp_path / "test_other.py"
-    file.write_text("def test_passes(): pass\ndef test_fails(): assert False\n")
-    assert "1 failed, 1 passed" in run(file, tmp_path, "-p", "no_stash").stdout
+    loaded = '{name for name in sys.modules if name.startswith("votesync_cli.")}'
+    file.write_text(f'import sys\ndef test_it(): assert {loaded} == {{"votesync_cli.lab", "votesync_cli.lab.pytest_plugin"}}\n')
+    assert "1 passed" in run(file, tmp_path).stdout
 
 
 def test_a_failure_tells_what_happened_to_the_cluster(tmp_path):

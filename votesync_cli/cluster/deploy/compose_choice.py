@@ -2,15 +2,12 @@
 
 import threading
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.selection import recorded_engine
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.support.programs import find_compose
-
-if TYPE_CHECKING:
-    from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
+lazy from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
 
 
 def look_for_compose_early(project: ComposeProject) -> None:

@@ -2,7 +2,6 @@
 
 from collections.abc import Sequence
 from functools import partial
-from typing import TYPE_CHECKING
 
 from votesync_cli.cluster.deploy.compose_choice import choose_compose
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, ServiceState
@@ -10,9 +9,7 @@ from votesync_cli.cluster.engines.polling import query_in_parallel
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import VotesyncError
 from votesync_cli.output.progress import Phase, ProgressStep, print_note, print_progress, report_step
-
-if TYPE_CHECKING:
-    from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
+lazy from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
 
 
 def stop_cluster(engine: Engine, project: ComposeProject, services: Sequence[ServiceState]) -> None:

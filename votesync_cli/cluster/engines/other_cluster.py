@@ -21,9 +21,10 @@ from votesync_cli.cluster.project.loading import load_project
 from votesync_cli.cluster.project.ownership import read_last_used_file
 from votesync_cli.cluster.project.project_files import relative_to_cwd
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.errors import EnvironmentFault, VotesyncError, importing
+from votesync_cli.errors import EnvironmentFault, VotesyncError
 from votesync_cli.output.advice import quote_word
 from votesync_cli.support.debug_log import suppress_and_log
+lazy from votesync_cli.cluster.engines.docker.origins import map_container_origins
 
 
 class RolesNotAssumed(NoNodeService):
@@ -91,9 +92,6 @@ def _is_among(path: Path, files: tuple[Path, ...]) -> bool:
 
 def _map_container_origins(project: ComposeProject) -> Mapping[Path, bool]:
     """Ask Docker for the files of the directory's containers. If it does not answer, a command that needs it reports that."""
-    with importing():
-        from votesync_cli.cluster.engines.docker.origins import map_container_origins  # imported late, as it needs the SDK
-
     with suppress_and_log(EnvironmentFault):
         return map_container_origins(project, selection.DOCKER_CONNECT_TIMEOUT)
     return {}

@@ -2,6 +2,7 @@
 
 import time
 from collections.abc import Callable, Iterable, Iterator
+lazy from concurrent.futures import ThreadPoolExecutor
 
 from votesync_cli.errors import VotesyncError
 
@@ -12,8 +13,6 @@ def query_in_parallel[K, T](
     items: Iterable[K], query: Callable[[K], T], limit: int = 8
 ) -> tuple[dict[K, T], dict[K, VotesyncError]]:
     """Call `query` for all items, `limit` at a time. Return the results and the errors by item, in the order of `items`."""
-    from concurrent.futures import ThreadPoolExecutor
-
     answers = {}
     errors = {}
     pool = ThreadPoolExecutor(limit)

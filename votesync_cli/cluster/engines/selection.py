@@ -9,7 +9,6 @@ import os
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from node_runtime import platform
 from votesync_cli.cluster.engines.docker.podman import advise_on_podman
@@ -20,42 +19,34 @@ from votesync_cli.cluster.project.project_files import (
     translate_os_errors,
     write_file,
 )
-from votesync_cli.errors import EnvironmentFault, UsageError, VotesyncError, importing
+from votesync_cli.errors import EnvironmentFault, UsageError, VotesyncError
 from votesync_cli.output.advice import format_command
 from votesync_cli.output.progress import print_progress, print_warning, report_activity
 from votesync_cli.support.debug_log import suppress_and_log
-
-if TYPE_CHECKING:
-    from votesync_cli.cluster.engines.base import Engine
-    from votesync_cli.cluster.engines.docker.engine import DockerEngine
-    from votesync_cli.cluster.engines.swarm.engine import SwarmEngine
-    from votesync_cli.cluster.project.services import ComposeProject
+lazy from votesync_cli.cluster.engines.base import Engine
+lazy from votesync_cli.cluster.engines.docker.engine import DockerEngine
+lazy from votesync_cli.cluster.engines.local.engine import LocalEngine
+lazy from votesync_cli.cluster.engines.swarm.engine import SwarmEngine
+lazy from votesync_cli.cluster.engines.swarm.manager import SwarmManager
+lazy from votesync_cli.cluster.engines.swarm.supervisors import suggest_other_manager
+lazy from votesync_cli.cluster.project.services import ComposeProject
 
 _MAX_NAME_LENGTH = 255 - len("last-engine-")  # characters of a project's name that fit into the name of a file
 DOCKER_CONNECT_TIMEOUT = 2.0  # seconds
 
 
 def connect_docker() -> DockerEngine:
-    """Connect to the Docker engine. The import is late, so that commands that do not need the SDK start faster."""
-    with importing():
-        from votesync_cli.cluster.engines.docker.engine import DockerEngine
-
+    """Connect to the Docker engine."""
     return DockerEngine.connect(DOCKER_CONNECT_TIMEOUT)
 
 
 def _connect_local() -> Engine:
     if not platform.IS_POSIX:
         raise EnvironmentFault("The local engine needs Linux, macOS or WSL.", "Start Docker Desktop, and use --engine docker.")
-    from votesync_cli.cluster.engines.local.engine import LocalEngine
-
     return LocalEngine()
 
 
 def _connect_swarm() -> SwarmEngine:
-    with importing():
-        from votesync_cli.cluster.engines.swarm.engine import SwarmEngine
-        from votesync_cli.cluster.engines.swarm.manager import SwarmManager
-
     return SwarmEngine(SwarmManager.connect())
 
 
@@ -86,8 +77,6 @@ def select(name: str, project: ComposeProject) -> Engine:
         return connect_engine(chosen) if chosen else _select_automatically(project)
     except EnvironmentFault as error:
         if chosen == "swarm":  # without Docker, the project would be another cluster
-            with importing():
-                from votesync_cli.cluster.engines.swarm.supervisors import suggest_other_manager
             error.hint = suggest_other_manager(project, error)
         raise
 

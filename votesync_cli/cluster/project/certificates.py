@@ -11,7 +11,10 @@ import shutil
 from collections.abc import Mapping
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING
+
+lazy from cryptography import x509
+lazy from cryptography.hazmat.primitives import hashes, serialization
+lazy from cryptography.hazmat.primitives.asymmetric import ec
 
 from node_runtime.file_system import ignore_refusal
 from node_runtime.protocol.config import TlsFiles
@@ -19,13 +22,8 @@ from node_runtime.state_paths import StatePaths
 from node_runtime.tls import NODE_NAME, READ_TOKEN_FILE, identity_uri, monitoring_token, public_key_digest
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_error, make_directory, translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.errors import importing
 from votesync_cli.support import system
 from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
-
-if TYPE_CHECKING:
-    from cryptography import x509
-    from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
 
 # File names, the same in each directory.
 CA = "ca.pem"
@@ -224,10 +222,6 @@ def _create_directory(path: Path, files: Mapping[str, bytes]) -> None:
 
 def _create_certificate(cluster: str, name: str, uri: str = "", ca: bytes = b"", ca_key: bytes = b"") -> tuple[bytes, bytes]:
     """Create a certificate and its key, both as PEM: signed by the CA for `uri`, or without `uri` for a new CA."""
-    with importing():
-        from cryptography import x509
-        from cryptography.hazmat.primitives import hashes, serialization
-        from cryptography.hazmat.primitives.asymmetric import ec
     key = ec.generate_private_key(ec.SECP256R1())
     signer = serialization.load_pem_private_key(ca_key, None) if uri else key
     assert isinstance(signer, ec.EllipticCurvePrivateKey)
@@ -246,11 +240,9 @@ def _create_certificate(cluster: str, name: str, uri: str = "", ca: bytes = b"",
 
 
 def _add_extensions(
-    builder: x509.CertificateBuilder, key: EllipticCurvePrivateKey, signer: EllipticCurvePrivateKey, uri: str
+    builder: x509.CertificateBuilder, key: ec.EllipticCurvePrivateKey, signer: ec.EllipticCurvePrivateKey, uri: str
 ) -> x509.CertificateBuilder:
     """Add the extensions that say what the certificate may be used for. Strict verifiers require all of them."""
-    from cryptography import x509
-
     is_authority = not uri
     usage = x509.KeyUsage(
         digital_signature=not is_authority,

@@ -19,6 +19,7 @@ from votesync_cli.cluster.project.project_files import (
 from votesync_cli.cluster.project.services import JOURNAL_DIR, OUTPUT_FILE, ComposeProject, Service
 from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
+lazy from node_runtime.first_members import list_first_members
 
 REPLACED = (
     b"replaced\n"  # the content of a node's marker file if a new journal may replace the old (docs/internals/decisions/0005)
@@ -260,8 +261,6 @@ def _read_journals_member_count(state_dir: Path) -> int:
 
 def _read_first_members(state_dir: Path) -> dict[str, frozenset[int]]:
     """Return the nodes that the cluster started with, by the service of each journal that names them."""
-    from node_runtime.first_members import list_first_members  # imported late: most commands read no journal
-
     paths = StatePaths(state_dir)
     lists = {name: list_first_members(str(paths.data / name)) for name in paths.list_journal_owners()}
     return {name: members for name, members in lists.items() if members}

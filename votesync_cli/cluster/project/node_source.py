@@ -3,6 +3,7 @@
 import hashlib
 import re
 from collections.abc import Iterable, Mapping
+from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
@@ -62,7 +63,8 @@ def read_source(directory: Path) -> dict[str, bytes]:
     return read_files(directory, (path for path in paths if is_source_file(path.relative_to(directory).as_posix())))
 
 
-def read_installed_source() -> dict[str, bytes]:
+@cache
+def read_installed_source() -> Mapping[str, bytes]:
     """Return the files of the installed `node_runtime`, by path."""
     package = Path(_PACKAGE_FILE).parent
     return read_files(package.parent, package.rglob("[!.]*.py"))

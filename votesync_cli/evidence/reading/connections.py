@@ -3,6 +3,8 @@
 from collections.abc import Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+lazy from rich.cells import cell_len, chop_cells
+
 from node_runtime.protocol.formatting import join_with_and
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.open_ports import NetworkCounters, OpenPorts, describe_hidden_nodes, name_ports
@@ -133,8 +135,6 @@ def build_service_table(
 
     The counts and the ports make room for the last lines, unless the run `has_obstacle` in its connections.
     """
-    from rich.cells import cell_len, chop_cells  # only now, so that commands start quickly
-
     rows = [_make_row(each, last_lines.get(each.service.service, "-")) for each in networks]
     columns = [name for name in _COLUMNS if any(row[name] != "-" for row in rows)]
     optional: list[Sequence[str]] = [] if has_obstacle else [_COUNTS, ["ports"]]

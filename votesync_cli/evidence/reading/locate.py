@@ -36,6 +36,7 @@ from votesync_cli.output.advice import format_command, format_command_line, form
 from votesync_cli.output.progress import print_note, print_progress
 from votesync_cli.support import system
 from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
+lazy from votesync_cli.evidence.runs.pack import unpack_archive
 
 
 def find_evidence_source(
@@ -292,8 +293,6 @@ def _is_recorded(run: store.Run, sources: ComposeSources, name: str | None) -> b
 def resolve_run_directory(path: Path) -> Path | None:
     """Return a directory as it is, or unpack an archive; None for anything else. Raises: UsageError, EnvironmentFault."""
     if path.is_file():
-        from votesync_cli.evidence.runs.pack import unpack_archive
-
         path = unpack_archive(path)
     if not path.is_dir():
         return None

@@ -42,6 +42,7 @@ from votesync_cli.output.progress import print_note
 from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.support.system import sync_path
 from votesync_cli.support.version import full_version
+lazy from votesync_cli.verify.rules.journal import JournalChecker, KnownFile
 
 LOCK_WAIT = 5.0  # seconds to wait for another program that gathers the same run
 
@@ -150,8 +151,6 @@ def _measure_written_size(project: ComposeProject) -> int:
     recorded_size = (runs[-1].size or 0) if runs else 0
     if size >= recorded_size:
         return size
-    from votesync_cli.verify.rules.journal import JournalChecker, KnownFile  # slow to import, and rarely needed
-
     with tempfile.TemporaryFile() as empty:
         journals = JournalChecker(empty, [node.data_dir for node in project.nodes if node.data_dir], KnownFile(0))
     # Journals that end elsewhere are new, or come from a backup, so the logs of the last run do not describe them.

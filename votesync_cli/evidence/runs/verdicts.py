@@ -8,6 +8,8 @@ from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
+lazy import msgspec
+
 from node_runtime.file_system import file_size
 from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState
 from votesync_cli.cluster.project.path_text import remove_directories
@@ -68,8 +70,6 @@ class RunVerdict:
         """Return the facts. One that is damaged is left out."""
         if not self.facts:
             return StoredFacts()
-        import msgspec  # only now, since it would slow down `up` and `kill`
-
         kinds: dict[str, list[object]] = {}
         for kind, rows in self.facts.items():
             for row in rows:

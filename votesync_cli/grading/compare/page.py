@@ -1,5 +1,8 @@
 """Renders a comparison as a single HTML page without scripts or external resources. No I/O."""
 
+lazy import jinja2
+lazy from markupsafe import Markup
+
 from votesync_cli.grading.compare.results import LEGEND, Comparison
 from votesync_cli.views.report.chart import CHAR_WIDTH, Chart, linear_scale
 from votesync_cli.views.report.plots import Plot, draw_plot, draw_waits, make_row_chart
@@ -7,9 +10,6 @@ from votesync_cli.views.report.plots import Plot, draw_plot, draw_waits, make_ro
 
 def render_html(result: Comparison, template: str, style: str) -> str:
     """Render the page. `template` is a Jinja template, `style` a style sheet."""
-    import jinja2  # slow to import
-    from markupsafe import Markup
-
     environment = jinja2.Environment(autoescape=True, undefined=jinja2.StrictUndefined, trim_blocks=True)
     return environment.from_string(template).render(
         result=result, plots=build_plots(result), meaning=LEGEND, svg=Markup, style=Markup(style)

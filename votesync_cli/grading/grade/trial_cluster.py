@@ -29,6 +29,8 @@ from votesync_cli.sections.reader import PrintedSections, read_sections
 from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 from votesync_cli.support.printed_errors import excerpt_output
 from votesync_cli.support.system import limit_file_size
+lazy from votesync_cli.cluster.engines.local.listening import unexpected_ports
+lazy from votesync_cli.cluster.engines.local.processes import list_descendants
 
 LINKS_LIMIT = 60.0  # seconds for the service that holds the links to start
 TIME_WAIT_LIMIT = 75.0  # seconds; Linux keeps a closed connection for 60
@@ -161,8 +163,6 @@ class TrialCluster:
 
     def unexpected_ports(self, node: int) -> list[int]:
         """Return the ports on which a local node listens besides PORT and CLUSTER_PORT."""
-        from votesync_cli.cluster.engines.local.listening import unexpected_ports  # the local engine does not exist on Windows
-
         return unexpected_ports(self._pids[node]) if node in self._pids else []
 
     def lag(self) -> float:
@@ -331,8 +331,6 @@ class TrialCluster:
 
 
 def _list_process_tree(pid: int) -> list[int]:
-    from votesync_cli.cluster.engines.local.processes import list_descendants  # the local engine does not exist on Windows
-
     return [pid, *(process.pid for process in list_descendants(pid))]
 
 

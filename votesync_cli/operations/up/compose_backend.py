@@ -10,7 +10,6 @@ import time
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from votesync_cli.cluster.deploy.composed_steps import expect_steps, list_changes
 from votesync_cli.cluster.deploy.exits import ServiceExited, check_services, explain_timeout
@@ -33,9 +32,7 @@ from votesync_cli.output.advice import advise_fresh_start, format_command, forma
 from votesync_cli.output.progress import print_note, print_progress, report_activity
 from votesync_cli.result import format_quote
 from votesync_cli.support.debug_log import log_suppressed_error
-
-if TYPE_CHECKING:
-    from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
+lazy from votesync_cli.cluster.engines.docker.compose_tool import ComposeTool
 
 _OVERTIME = 10.0  # seconds after --timeout in which Compose may finish what it has begun
 

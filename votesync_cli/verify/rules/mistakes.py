@@ -23,7 +23,7 @@ _MICROSECOND_DIGITS = 16  # of a Unix time
 _SECOND_DIGITS = 10
 # Several `Container` lines in a row and, soon after them, a `Mensagem` line that follows no `Container` line.
 _MIXED_BLOCKS = re.compile(
-    rb"((?>(?:Container \d+ ?\r?\n){2,}))(?:(?:Container |Mensagem: |#).*\n){0,40}?(?:Mensagem: |#).*\nMensagem: .*"
+    rb"((?:Container \d+ ?\r?\n){2,}+)(?:(?:Container |Mensagem: |#).*\n){0,40}?(?:Mensagem: |#).*\nMensagem: .*"
 )
 _MIXED_HINT = "Either there is no mutual exclusion, or a node releases the lock before it has flushed or closed the file."
 

@@ -3,6 +3,9 @@
 from collections.abc import Mapping
 from typing import Any
 
+lazy import jinja2
+lazy from markupsafe import Markup
+
 from votesync_cli.evidence.votelog.text import format_round_duration
 from votesync_cli.views.report import tables
 from votesync_cli.views.report.highlights import MAX_DRAWN, Highlight
@@ -16,9 +19,6 @@ MAX_UNFOLDED_LANES = 7
 
 def render_html(model: RunReport, template: str, style: str, plots: Mapping[str, Plot]) -> str:
     """Render the page. `template` is a Jinja template, `style` a style sheet."""
-    import jinja2  # slow to import
-    from markupsafe import Markup
-
     full_style = f"{style}\n.diagram{{{STYLE}}}"
     environment = jinja2.Environment(autoescape=True, undefined=jinja2.StrictUndefined, trim_blocks=True)
     word, sentence = tables.build_headline(model)

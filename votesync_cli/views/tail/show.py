@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from votesync_cli.cluster.engines.base import Engine, LogLine, NodeStatus
 from votesync_cli.cluster.engines.idle_clients import idle_clients_hint, idle_clients_reason
@@ -49,9 +49,13 @@ from votesync_cli.views.tail.follow import (
     print_logs_to_end,
 )
 from votesync_cli.views.tail.options import DisplayOptions
-
-if TYPE_CHECKING:
-    from votesync_cli.views.tail.status_line import StatusLine
+lazy from votesync_cli.evidence.reading.stall import describe_run
+lazy from votesync_cli.views import terminal
+lazy from votesync_cli.views.tail import printer as tail
+lazy from votesync_cli.views.tail import round_table
+lazy from votesync_cli.views.tail.printed import print_output, read_cluster_lines, read_recorded_lines
+lazy from votesync_cli.views.tail.run_news import RunNews
+lazy from votesync_cli.views.tail.status_line import StatusLine
 
 WRITE_TIMEOUT = 1.0  # seconds; a healthy cluster writes a round within this time
 
@@ -214,9 +218,6 @@ def _open_display(
     nodes: Sequence[NodeStatus],
 ) -> Iterator[StatusLine | None]:
     """Add a status line to the output of the pipeline if it goes to a terminal, and complete the output when the block ends."""
-    from votesync_cli.views import terminal  # imported late: --json does not need rich
-    from votesync_cli.views.tail.status_line import StatusLine
-
     console = terminal.create_console(sys.stdout, color=global_options.color, plain=global_options.plain)
     try:
         if global_options.can_redraw and console.is_interactive and system.enable_ansi_escapes(sys.stdout):
@@ -263,9 +264,6 @@ def _add_current_voters(voters: VoterHistory, engine: Engine, project: ComposePr
 
 def _show_printed_lines(engine: Engine, project: ComposeProject, display: DisplayOptions) -> int:
     """Print the output of custom nodes that log no votes. Return the exit code."""
-    from votesync_cli.views.tail.printed import print_output, read_cluster_lines  # imported late, as it needs rich
-    from votesync_cli.views.tail.run_news import RunNews
-
     batches, has_caught_up = read_cluster_lines(display.global_options, engine, project, follow=display.follow)
     try:
         print_output(
@@ -287,9 +285,6 @@ def _show_printed_lines(engine: Engine, project: ComposeProject, display: Displa
 
 def _show_recorded_lines(run_evidence: RunEvidence, nodes: Mapping[str, int], display: DisplayOptions) -> int:
     """Print the output of the custom nodes of a recorded run. `nodes` has their ids by log. Return the exit code."""
-    from votesync_cli.evidence.reading.stall import describe_run
-    from votesync_cli.views.tail.printed import print_output, read_recorded_lines
-
     services = run_evidence.run.node_names if run_evidence.run else {}
     names = {log: services.get(node, log) for log, node in nodes.items()}
     batches = list(read_recorded_lines(run_evidence, names))
@@ -337,10 +332,6 @@ def _build_pipeline(display: DisplayOptions, nodes: Sequence[int], read_file: By
 
 
 def _build_output(display: DisplayOptions, nodes: Sequence[int], voters: VoterHistory, read_file: ByteReader) -> TailOutput:
-    from votesync_cli.views import terminal
-    from votesync_cli.views.tail import printer as tail
-    from votesync_cli.views.tail import round_table
-
     global_options = display.global_options
     console = terminal.create_console(sys.stdout, color=global_options.color, plain=global_options.plain)
     has_many_nodes = len(nodes) > tail.MAX_TABLE_NODES

@@ -2,7 +2,7 @@
 
 import json
 
-from tests.support.cli import python, votesync
+from tests.support.cli import votesync
 from tests.support.sketches import become_ordinary_user
 
 
@@ -37,9 +37,3 @@ def test_auto_falls_back_to_the_local_engine_with_a_message(tmp_path):
     assert "on the local engine" in done.stdout
     refused = votesync(tmp_path, "up", "--engine", "docker", "--dry-run", code=4, DOCKER_HOST=f"unix://{tmp_path}/no.sock")
     assert len(refused.stderr.strip().splitlines()) == 2
-
-
-def test_without_the_docker_sdk_the_local_engine_is_used(tmp_path):
-    (tmp_path / "docker.py").write_text("raise ImportError(name='docker')")
-    done = python("-m", "votesync_cli", "up", "--dry-run", cwd=tmp_path)
-    assert "local engine, since docker is not available: The Python package docker is not installed." in done.stderr

@@ -13,6 +13,8 @@ from pathlib import Path
 from typing import Literal, get_args
 
 import webencodings
+lazy import jinja2
+lazy from jinja2.utils import htmlsafe_json_dumps
 
 from node_runtime.protocol.layout import SHARED_DIR_NAME
 from node_runtime.state_paths import StatePaths
@@ -98,9 +100,6 @@ def template_file(name: str = "compose.yml.j2") -> Path:
 @cache
 def _renderer() -> Callable[..., str]:
     """Compile the template, once: compiling is slower than rendering, and programs start many clusters in a row."""
-    import jinja2  # here, since only `generate` and `up` need it, and `--help` must be quick
-    from jinja2.utils import htmlsafe_json_dumps
-
     environment = jinja2.Environment(
         undefined=jinja2.StrictUndefined, trim_blocks=True, lstrip_blocks=True, keep_trailing_newline=True
     )

@@ -13,7 +13,7 @@ _BRACE = re.compile(r"[{}]")
 _OPERATOR = re.compile(r":?[-+?]")
 _BLANK = " \t\v\f\r\x85\xa0"  # whitespace other than a line break
 _KEY = re.compile(rf"(?:export[{_BLANK}]++)?([\w.\-\[\]{_BLANK}]*)([=:\n]|\Z)")
-_GAP = re.compile(r"(?>(?:\s+|#.*)*)(?=.)")  # empty lines and comments before a statement
+_GAP = re.compile(r"(?:\s+|#.*)*+(?=.)")  # empty lines and comments before a statement
 _INVALID_LINE_HINT = "docker compose cannot read that line either."
 _ESCAPED = re.compile(r"\\(?:([abfnrtv$\"\\])|0([0-7]{1,3}))")
 _ESCAPES = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "$": "$$", '"': '"', "\\": "\\"}
