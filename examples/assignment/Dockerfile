@@ -1,4 +1,4 @@
-# The image of the nodes and the clients. Any Debian or Ubuntu with Python 3.11 or newer will do as its base.
+# The image of the nodes and the clients. Any Debian or Ubuntu with Python 3.15 or newer will do as its base.
 ARG BASE_IMAGE=python:3.15-slim
 FROM ${BASE_IMAGE}
 WORKDIR /app

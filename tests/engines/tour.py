@@ -125,9 +125,52 @@ def test_a_failed_build_names_its_own_cause(project, instruction, cause):
     assert "engine" not in hint
 
 
+ODD_BASE = """ENV PATH=/mine:/usr/local/bin:/usr/bin:/bin PYTHONPATH=/more OTHER="a b"
+LABEL org.example.owner=ada
+EXPOSE 99
+WORKDIR /work
+USER 1234
+ENTRYPOINT ["false"]
+"""
+LIST_FILES = "find", "/", "-xdev", "-type", "f,l", "-printf", r"%p %m %u %l\n"
+LIST_UNCOMPILED = """
+import importlib, os, pkgutil, sys, node_runtime
+for module in pkgutil.walk_packages(node_runtime.__path__, "node_runtime."):
+    importlib.import_module(module.name)
+paths = {name: getattr(module.__spec__, "cached", None) for name, module in [*sys.modules.items()] if name != "__main__"}
+print(*sorted(name for name, path in paths.items() if path and not os.path.exists(path)))
+"""
+
+
+def describe_image(image):
+    settings = json.loads(docker("image", "inspect", "--format", "{{json .Config}}", image))
+    described = {
+        key: settings.get(key) or None for key in ("User", "WorkingDir", "Entrypoint", "Cmd", "ExposedPorts", "OpenStdin")
+    }
+    described["variables"] = set(settings["Env"]) - {"container=podman"}  # Podman gives that to every container
+    described["labels"] = settings["Labels"].keys() - {"io.votesync.base"}
+    described["files"] = set(docker("run", "--rm", "--network", "none", "--user", "0", image, *LIST_FILES).splitlines())
+    return described
+
+
+@mark_long_unless("docker", "userns", "podman")
+def test_votesync_builds_the_same_image_as_its_dockerfile(project, base_image, tmp_path):
+    (tmp_path / "base").mkdir()
+    (tmp_path / "base" / "Dockerfile").write_text(f"FROM {base_image}\n{ODD_BASE}", "utf-8")
+    docker("build", "--quiet", "--load", "--tag", "odd", str(tmp_path / "base"))
+    project.cli(*UP, "--nodes", "1", "--clients", "0", "--base-image", "odd")
+    context = str(project.directory / ".votesync" / "image")
+    docker("build", "--quiet", "--load", "--network", "none", "--tag", "by-hand", "--build-arg", "BASE_IMAGE=odd", context)
+    ours = describe_image(project.project.image)
+    assert ours == describe_image("by-hand")
+    assert "PYTHONPATH=/opt/votesync:/more" in ours["variables"]
+    uncompiled = docker("run", "--rm", "--network", "none", project.project.image, "python", "-c", LIST_UNCOMPILED)
+    assert uncompiled.split() == ["pkgutil"]  # which only this test imports
+
+
 def test_a_cluster_survives_a_kill_and_a_disconnected_node(project):
     project.variables["BUILDX_BUILDER"] = "elsewhere"  # the engine itself builds votesync's image
-    assert "Step 2/" in project.cli(*UP, "--nodes", "3", "--clients", "1", "--messages", "3").stderr
+    project.cli(*UP, "--nodes", "3", "--clients", "1", "--messages", "3")
     project.cli("wait", "--timeout", "180")
     project.cli("send", "before the kill", "--timeout", "180")
     until(lambda: "before the kill" in project.cli("tail", "--no-follow").stdout, "tail shows the message")

@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from node_runtime.protocol.config import Address
+from tests.e2e.docker.docker_cluster import MAKE_PYTHON_OLD
 from tests.hosts.lab import Lab
 from tests.released.versions import COMMITS, LAST_RELEASE, code_of
 from tests.support.backups import read_saved_file
@@ -138,3 +139,11 @@ def test_journals_are_compacted_on_three_hosts_and_their_copies_here_shrink_too(
     lab.grows("past two more", 20_000)
     lab.finish(lost_votes=True)
     assert len(list(lab.directory.glob(".votesync/data/cluster_sync_1/journal/*.base"))) == 1
+
+
+def test_an_old_python_is_refused_before_a_service_is_created(three, lab, base_image, tmp_path):
+    (tmp_path / "base").mkdir()
+    (tmp_path / "base" / "Dockerfile").write_text(f"FROM {base_image}\n{MAKE_PYTHON_OLD}\n", "utf-8")
+    three.docker(1, "build", "--quiet", "--network", "none", "--tag", "old-python", str(tmp_path / "base"))
+    assert "The image old-python has no Python 3.15" in lab.fail("up", "--engine", "swarm", "--base-image", "old-python")
+    assert three.docker(1, "service", "ls", "--quiet", "--filter", f"name={lab.directory.name}") == ""

@@ -27,6 +27,7 @@ from votesync_cli.cluster.engines.node_status import no_links_error, query_node_
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.file_set import advise_on_putting_back
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.spec import DEFAULT_BASE_IMAGE
 from votesync_cli.errors import BuildFailed, CheckFailed, CommandFailed, Interrupted, UsageError
 from votesync_cli.evidence.cluster_advice import explain_missing_majority
 from votesync_cli.evidence.reading.earlier_starts import describe_failed_start
@@ -98,6 +99,8 @@ class PreparedRun(NamedTuple):
 
 def prepare_run(options: GlobalOptions, settings: ChaosSettings, cleanup: contextlib.ExitStack) -> PreparedRun:
     """Start the project if necessary, and create the run. `cleanup` gets all that has to follow it. Raises: VotesyncError."""
+    if SLOW_KIND in settings.kinds:
+        _check_helper_image(options)
     if begun := _start_first(options, settings, cleanup):
         run, traffic = begun
         return PreparedRun(run, settings, traffic, is_stopped_next=not settings.fresh)
@@ -117,6 +120,15 @@ def prepare_run(options: GlobalOptions, settings: ChaosSettings, cleanup: contex
     run = _create_run(options, engine, project, settings, statuses)
     _print_plan(run, settings)
     return PreparedRun(run, settings, evaluation.ClientTraffic.begin(project), statuses, obstacle)
+
+
+def _check_helper_image(options: GlobalOptions) -> None:
+    """Refuse a chosen image in which the slow test cannot run, before anything stops. Raises: EnvironmentFault."""
+    if context.find_base_image(options) != DEFAULT_BASE_IMAGE and context.compose_file_path(options).exists():
+        project = context.read_project(options)
+        with context.open_engine(options, project) as engine:
+            if engine.containers:
+                engine.containers.check_helper_image(project)
 
 
 def _print_plan(run: ChaosRun, settings: ChaosSettings) -> None:

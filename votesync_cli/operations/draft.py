@@ -39,6 +39,7 @@ from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE, FILE_NAME
 from votesync_cli.cluster.project.journals import find_marked_cluster, initial_member_count, is_compacted
 from votesync_cli.cluster.project.loading import load_project
 from votesync_cli.cluster.project.node_kinds import names_custom_node
+from votesync_cli.cluster.project.old_images import OLD_DEFAULT_BASE_IMAGE, explain_old_python
 from votesync_cli.cluster.project.project_files import (
     invoking_user,
 )
@@ -533,6 +534,8 @@ def _build_spec(
     name = cluster if isinstance(cluster, str) else resolve_project_name(global_options)[:MAX_CLUSTER_NAME]
     if base and not (settings.get("standalone") or requested.get("standalone")):  # a standalone file reads the variable itself
         requested = {"base_image": base, **requested}
+    if requested.get("base_image") == OLD_DEFAULT_BASE_IMAGE:  # once it is in the file, it would stand for the default
+        raise explain_old_python(OLD_DEFAULT_BASE_IMAGE, is_from_variable=base == OLD_DEFAULT_BASE_IMAGE)
     overridden = {_CONFLICTS[option] for option, value in requested.items() if value and option in _CONFLICTS}
     settings = {option: value for option, value in settings.items() if option not in overridden}
     if not requested.keys().isdisjoint({"node", "node_image"}):  # a new custom node: drop the old one's settings

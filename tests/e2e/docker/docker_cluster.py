@@ -17,6 +17,10 @@ from tests.e2e.workspace import Workspace
 from tests.support.waiting import until
 from votesync_cli.errors import CommandFailed, TimedOut
 
+# An instruction after which an image's Python reports the version 3.14.
+MAKE_PYTHON_OLD = (
+    """RUN mkdir /old && echo 'import sys; sys.version_info = 3, 14' >/old/sitecustomize.py\nENV PYTHONPATH=/old"""
+)
 LABEL = "com.docker.compose.project"
 
 

@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from tests.e2e.docker.docker_cluster import containers, docker, networks
+from tests.e2e.docker.docker_cluster import MAKE_PYTHON_OLD, containers, docker, networks
 from tests.support.ports import RESERVED, free_port
 from tests.support.waiting import LIMIT, until
 from votesync_cli.cluster.engines.docker.labels import container_name
@@ -156,18 +156,32 @@ def test_a_missing_base_image_is_reported_with_a_solution(make_cluster):
     assert "--engine local" in stderr
 
 
-def test_a_base_image_with_an_old_python_is_reported_with_a_solution(make_image, make_cluster, base_image):
-    # Its `python3` is 3.9, as far as the build can tell.
-    script = r'printf "#!/bin/sh\nexit 1\n" > /usr/bin/python3 && chmod 755 /usr/bin/python3; rm -f /usr/local/bin/python*'
-    name = make_image("old-python", f'FROM {base_image}\nUSER root\nRUN rm -f "$(command -v python)"; {script}\n')
-    assert f"The image {name} has no Python 3.11 or newer." in refused(make_cluster("oldpython"), *UP, "--base-image", name)
+def test_an_old_python_is_refused_before_anything_stops(make_image, make_cluster, base_image):
+    old = make_image("old-python", f"FROM {base_image}\n{MAKE_PYTHON_OLD}\n")
+    cluster = make_cluster("oldpython")
+    cluster.cli(*QUICK)
+    before = cluster.inspect("cluster_sync_1")
+    refusal = f"The image {old} has no Python 3.15 or newer"
+    stderr = " ".join(cluster.cli("up", "--base-image", old, code=4).stderr.split())
+    assert refusal in stderr
+    assert f"change the line `BASE_IMAGE: {old}`" in stderr
+    cluster.variables["VOTESYNC_BASE_IMAGE"] = old
+    for words in ("up",), ("up", "--fresh"), ("chaos", "--kinds", "slow", "--fresh"):
+        stderr = " ".join(cluster.cli(*words, code=4).stderr.split())
+        assert refusal in stderr
+        assert f"Change `VOTESYNC_BASE_IMAGE={old}`" in stderr
+    after = cluster.inspect("cluster_sync_1")
+    assert (after["Id"], after["State"]["StartedAt"], after["State"]["Running"]) == (
+        before["Id"],
+        before["State"]["StartedAt"],
+        True,
+    )
 
 
 def test_an_empty_base_image_is_reported(make_image, make_cluster):
     name = make_image("empty", "FROM scratch\nLABEL empty=1\n")
     stderr = refused(make_cluster("empty"), *UP, "--base-image", name)
     assert f"The image {name} has no shell, which the build needs." in stderr
-    assert re.search(r"^Step \d+/\d+: RUN python -c .* …$", stderr, re.MULTILINE), "truncated at a word, with an ellipsis"
 
 
 @pytest.mark.long
@@ -180,7 +194,7 @@ def test_an_existing_image_is_reused_unless_the_base_changes(make_cluster, other
     assert cluster.inspect("cluster_sync_1")["Image"] == image
     stderr = cluster.cli(*QUICK, "--base-image", other_base).stderr
     assert f"from {other_base}" in stderr
-    assert "Step 1/" in stderr
+    assert "Building the image" in stderr
     cluster.cli("down")
 
 
@@ -205,10 +219,19 @@ def test_ctrl_c_during_up_leaves_nothing(make_cluster, moment):
     _interrupt_up(make_cluster("interrupted"), moment)
 
 
-def test_ctrl_c_during_the_build_leaves_nothing(make_cluster, other_base):
-    _interrupt_up(make_cluster("unbuilt"), ": RUN python", "--base-image", other_base)
-    left = ("ps", "-aq", "--filter", f"ancestor={other_base}")
-    until(lambda: docker(*left) == "", "the engine removes the container of the build that was interrupted")
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGKILL], ids=["Ctrl-C", "kill"])
+def test_an_interrupted_build_leaves_no_container(make_cluster, make_image, base_image, number):
+    endless = r'printf "#!/bin/sh\nexec sleep infinity\n" > /usr/local/sbin/python && chmod 755 /usr/local/sbin/python'
+    base = make_image(f"endless-{number}", f"FROM {base_image}\nENV PATH=/usr/local/sbin:/usr/bin:/bin\nRUN {endless}\n")
+    cluster = make_cluster(f"unbuilt{number}")
+    of_the_build = "ps", "--quiet", "--filter", f"ancestor={base}"
+    up = cluster.begin(*UP, "--base-image", base)
+    until(lambda: docker(*of_the_build), "the container of the build runs")
+    up.send_signal(number)
+    _, stderr = up.communicate(timeout=LIMIT)
+    assert up.returncode == {signal.SIGINT: 130, signal.SIGKILL: -9}[number], stderr
+    until(lambda: docker(*of_the_build, "--all") == "", "the engine removes the container of the build")
+    assert_nothing_left(cluster)
 
 
 def test_a_port_in_use_is_reported_and_up_rolled_back(make_cluster):

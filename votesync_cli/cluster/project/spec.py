@@ -10,6 +10,8 @@ from dataclasses import dataclass, field, fields
 from itertools import dropwhile, permutations, takewhile
 from typing import Any, Literal, get_args, get_origin, get_type_hints
 
+lazy import msgspec
+
 from node_runtime.errors import ConfigError
 from node_runtime.protocol.config import Address, NodeConfig, TlsFiles, Tunables, format_links, format_peers, format_variable
 from node_runtime.protocol.layout import MARKER_DIR
@@ -93,7 +95,7 @@ class ClusterSpec(Tunables):
     )
     in_flight: int = _option(1, "--in-flight N", "Unacknowledged messages per demo client", client_variable="IN_FLIGHT")
     base_image: str = _option(
-        DEFAULT_BASE_IMAGE, "--base-image IMAGE", "Any image with Python 3.11 or newer (or VOTESYNC_BASE_IMAGE)"
+        DEFAULT_BASE_IMAGE, "--base-image IMAGE", "Any image with Python 3.15 or newer (or VOTESYNC_BASE_IMAGE)"
     )
     publish: int | None = _option(
         None, "--publish PORT", "Publish node I on port PORT+I of this machine; default: not published"
@@ -398,8 +400,6 @@ def build_spec(
 
 def _check_option_types(options: Mapping[str, Any]) -> None:
     """Raise a UsageError for the first option whose value has the wrong type, as a keyword of `Cluster` may."""
-    import msgspec
-
     for name, value in options.items():
         try:
             msgspec.convert(value, SETTING_TYPES[name] | None)

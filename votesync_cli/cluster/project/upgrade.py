@@ -7,13 +7,17 @@ project writes a result. What cannot be converted, such as a compose file that t
 import copy
 import sys
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import yaml
 
+from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.project.compose.yaml_nodes import UNQUOTED, parse_documents
-from votesync_cli.cluster.project.old_images import has_one_builder
+from votesync_cli.cluster.project.old_images import OLD_DEFAULT_BASE_IMAGE, has_one_builder
+from votesync_cli.cluster.project.services import Build
+from votesync_cli.cluster.project.spec import DEFAULT_BASE_IMAGE
 
 _REMARK = " (these journals need votesync 0.3.0 or newer)"
 _RESET = "!reset"
@@ -24,9 +28,22 @@ _OLD_TEXT_HEADING = (
 
 
 def upgrade_settings(settings: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return `x-votesync` without the remark that 0.3.0 to 0.19.0 added to `writer`, so that 0.2.0 would refuse the file."""
+    """Return `x-votesync` with today's default base image for the old one, and without the remark in `writer`.
+
+    0.3.0 to 0.19.0 added that remark, so that 0.2.0 would refuse the file.
+    """
+    if settings.get("base_image") == OLD_DEFAULT_BASE_IMAGE:
+        settings = {**settings, "base_image": DEFAULT_BASE_IMAGE}
     writer = settings.get("writer")
     return {**settings, "writer": writer.removesuffix(_REMARK)} if isinstance(writer, str) else settings
+
+
+def upgrade_build(build: Build) -> Build:
+    """Return the build of votesync's own source with today's default base image, if it names the old one."""
+    is_own_source = build.context == StatePaths.of(build.context.parent.parent).image
+    if is_own_source and build.args.get("BASE_IMAGE") == OLD_DEFAULT_BASE_IMAGE:
+        return replace(build, args={**build.args, "BASE_IMAGE": DEFAULT_BASE_IMAGE})
+    return build
 
 
 def upgrade_process_record(row: Mapping[str, Any]) -> dict[str, Any]:

@@ -10,8 +10,7 @@ import threading
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from votesync_cli.cluster.engines.docker.exec_stream import hold_connection
-from votesync_cli.cluster.engines.docker.helper_containers import ANY_PYTHON, create_helper
+from votesync_cli.cluster.engines.docker.helper_containers import ANY_PYTHON, WAIT_FOR_INPUT, create_helper, start_with_input
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.docker.tunnel import connect_through_exec
 from votesync_cli.cluster.engines.open_ports import OpenPorts, require_port_to_connect
@@ -85,11 +84,9 @@ class CustomNodeConnector:
 
     def _start_tunnel_container(self, project: ComposeProject, network: str) -> str:
         """Start a container that waits for the end of its input."""
-        settings = {"Entrypoint": ["/bin/sh", "-c", "read line"], "User": "65534:65534", "HostConfig": {"NetworkMode": network}}
+        settings = {"Entrypoint": WAIT_FOR_INPUT, "User": "65534:65534", "HostConfig": {"NetworkMode": network}}
         container = create_helper(self._api, project, "tunnel", settings, self._cleanup)
-        stdin = hold_connection(self._api, lambda: self._api.attach_socket(container, {"stdin": 1, "stream": 1}))
-        self._cleanup.enter_context(stdin)
-        self._api.start(container)
+        start_with_input(self._api, container, self._cleanup)
         return container
 
 

@@ -89,6 +89,8 @@ class SwarmEngine(Engine, RemoteHosts):
 
     def check_start(self, project: ComposeProject) -> None:
         preflight.check_swarm_project(project)
+        if project.source_dir is None:  # the source of a standalone project may be written for any Python
+            self.manager.check_python(project, project.base_image or project.image)
 
     def prepare(self, project: ComposeProject) -> None:
         """Give each service a host, and create the network.

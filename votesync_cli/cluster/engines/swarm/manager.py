@@ -15,6 +15,7 @@ from docker.types import ConfigReference, SecretReference
 
 from votesync_cli.cluster.engines.docker.connection import open_api
 from votesync_cli.cluster.engines.docker.create import SECOND
+from votesync_cli.cluster.engines.docker.images.base_shell import check_python
 from votesync_cli.cluster.engines.docker.labels import network_name
 from votesync_cli.cluster.engines.docker.sdk_errors import translate_sdk_errors
 from votesync_cli.cluster.engines.polling import poll_for
@@ -78,6 +79,10 @@ class SwarmManager:
     def close(self) -> None:
         """Close the connections."""
         self._api.close()
+
+    def check_python(self, project: ComposeProject, image: str) -> None:
+        """Refuse an image if this manager has it, and its Python is too old for the nodes."""
+        check_python(self._api, project, image)
 
     def hosts(self, timeout: float = ELECTION_TIMEOUT) -> Sequence[Host]:
         """Return all hosts of the swarm."""

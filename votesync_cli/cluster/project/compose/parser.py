@@ -23,6 +23,7 @@ from votesync_cli.cluster.project.compose.sources import read_env_file
 from votesync_cli.cluster.project.dependencies import JOINED, LINKED, STARTED
 from votesync_cli.cluster.project.node_kinds import role_of_command
 from votesync_cli.cluster.project.services import Build, Healthcheck, Logging, Mount, Port, Role, Service
+from votesync_cli.cluster.project.upgrade import upgrade_build
 from votesync_cli.errors import ComposeFileError, VotesyncError
 from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.support.durations import parse_duration
@@ -495,13 +496,14 @@ def _read_build(fields: _Fields, directory: Path, environment: Mapping[str, str]
     if "dockerfile_inline" in build.raw:
         build.fail("votesync does not support `dockerfile_inline`", "dockerfile_inline", hint="Move it to a Dockerfile.")
     dockerfile = build.get("dockerfile", _parse_string) or ""
-    return Build(
+    written = Build(
         context=to_absolute_path(context, directory, environment),
         args=_fill_from(environment, build.pairs("args")),
         dockerfile="" if dockerfile == "Dockerfile" else dockerfile,
         stage=build.get("target", _parse_string) or "",
         network=build.get("network", _parse_string) or "",
     )
+    return upgrade_build(written)
 
 
 def _read_logging(fields: _Fields) -> Logging | None:

@@ -187,3 +187,25 @@ def test_the_remark_in_the_writer_is_read_and_not_written_again(tmp_path):
     assert "need votesync" not in line
     marked = text.replace(line, f'{line[:-1]} (these journals need votesync 0.3.0 or newer)"')
     assert load_project(ComposeSources((tmp_path / "compose.yml",), {}), "lab", marked).settings["writer"] == make_spec().writer
+
+
+@pytest.mark.parametrize("edit", ["", "# mine\n"], ids=["as generated", "edited"])
+def test_the_default_base_image_of_an_earlier_release_gives_way_to_todays(tmp_path, edit):
+    file = tmp_path / "compose.yml"
+    file.write_text(old_text := render(make_spec(base_image="python:3.12-slim")) + edit, "utf-8")
+    assert load_project(ComposeSources((file,), {}), "lab").base_image == "python:3.15-slim"
+    votesync(tmp_path, "-p", "lab", "--engine", "local", "up", "--no-wait", VOTESYNC_BASE_IMAGE="")
+    votesync(tmp_path, "-p", "lab", "down", "--no-keep")
+    assert (file.read_text("utf-8") == old_text, "python:3.12" in file.read_text("utf-8")) == (bool(edit), bool(edit))
+
+
+def test_a_base_image_that_the_user_has_chosen_stays(tmp_path):
+    file = tmp_path / "compose.yml"
+    file.write_text(render(make_spec(base_image="python:3.13-slim")), "utf-8")
+    assert load_project(ComposeSources((file,), {}), "lab").base_image == "python:3.13-slim"
+
+
+def test_the_old_default_is_refused_as_a_choice(tmp_path):
+    stderr = votesync(tmp_path, *GENERATE, code=4, VOTESYNC_BASE_IMAGE="python:3.12-slim").stderr
+    assert "Change `VOTESYNC_BASE_IMAGE=python:3.12-slim`" in stderr
+    assert not (tmp_path / "compose.yml").exists()

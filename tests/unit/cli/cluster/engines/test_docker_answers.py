@@ -92,7 +92,7 @@ NO_PYTHON = "echo has no Python; exit 78"
         ("RUN make", ended("make", 2), "`RUN make`: its command ended with exit code 2.", "See the output"),
         (f"RUN {MISLEADING}", ended(MISLEADING, 1), "exit code 1.", "See the output"),
         ("RUN exit 78", ended("exit 78", 78), "exit code 78.", "See the output"),
-        (f"RUN {NO_PYTHON}", ended(NO_PYTHON, 78), "The image base has no Python 3.11 or newer.", "--base-image"),
+        (f"RUN {NO_PYTHON}", ended(NO_PYTHON, 78), "The image base has no Python 3.15 or newer.", "--base-image"),
         ("RUN true", [text.format("root") for text in NO_USER], "The image base has no shell", "--base-image"),
         ("RUN true", [text.format("ada") for text in NO_USER], "ada", "Dockerfile, and `build`"),
         ("COPY a b", ["write /a: no space left on device"] * 2, "The Docker Engine's disk is full.", "docker system df"),
@@ -103,26 +103,24 @@ def test_a_failed_build_names_its_own_cause(tmp_path, engine, instruction, error
         (tmp_path / name).touch()
     (tmp_path / "Dockerfile").write_text("ARG BASE_IMAGE\nFROM $BASE_IMAGE\n", "utf-8")
     step = find_last_step(f"Step 2/2 : {instruction}\n")
-    error = explain_failed_build(errors[engine], step, Build(tmp_path, {"BASE_IMAGE": "base"}), is_ours=False)
+    error = explain_failed_build(errors[engine], step, Build(tmp_path, {"BASE_IMAGE": "base"}))
     assert message in error.message
     assert hint in error.hint
 
 
 @pytest.mark.parametrize(
-    ("text", "output", "is_ours", "hint"),
+    ("text", "output", "hint"),
     [
-        ("dockerfile parse error on line 2: unknown instruction: FOO", "", False, "Fix "),
-        ("the Dockerfile (Dockerfile) cannot be empty", "", False, "and `build` in the compose file"),
-        ('target stage "nope" could not be found', "", False, "and `build` in the compose file"),
-        ("network nope not found", "Step 2/2 : RUN true\n", False, "and `build` in the compose file"),
-        ("forbidden path outside the build context: ../a", "Step 2/2 : COPY ../a /a\n", False, "only files that are inside"),
-        ("failed to get layer: unexpected EOF", "", True, "Check the engine"),
-        ("failed to create shim task: OCI runtime create failed", "Step 3/9 : RUN true\n", True, "Check the engine"),
+        ("dockerfile parse error on line 2: unknown instruction: FOO", "", "Fix "),
+        ("the Dockerfile (Dockerfile) cannot be empty", "", "and `build` in the compose file"),
+        ('target stage "nope" could not be found', "", "and `build` in the compose file"),
+        ("network nope not found", "Step 2/2 : RUN true\n", "and `build` in the compose file"),
+        ("forbidden path outside the build context: ../a", "Step 2/2 : COPY ../a /a\n", "only files that are inside"),
     ],
 )
-def test_the_engine_is_blamed_only_if_the_dockerfile_cannot_be_the_cause(tmp_path, text, output, is_ours, hint):
+def test_an_unknown_error_of_a_build_points_to_the_users_files(tmp_path, text, output, hint):
     (tmp_path / "Dockerfile").touch()
-    error = explain_failed_build(text, find_last_step(output), Build(tmp_path), is_ours=is_ours)
+    error = explain_failed_build(text, find_last_step(output), Build(tmp_path))
     assert text in error.message
     assert hint in error.hint
 

@@ -2,6 +2,7 @@
 
 import contextlib
 import copy
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -195,7 +196,10 @@ RELEASED = {  # the beginnings of the hashes of its services; another hash recre
 def test_the_hashes_of_an_unchanged_file_stay_the_same(version):
     project = read((Path(__file__).parent / f"released/compose-{version}.yml").read_text("utf-8"))
     assert project.notes == ()
-    assert [service.config_hash[:12] for service in project.services] == RELEASED[version].split()
+    assert project.base_image == "python:3.15-slim"  # the one intended difference, which is undone here
+    old_build = replace(project.build, args={"BASE_IMAGE": "python:3.12-slim"})
+    services = [replace(service, build=service.build and old_build) for service in project.services]
+    assert [service.config_hash[:12] for service in services] == RELEASED[version].split()
 
 
 def test_an_edited_file_is_distinguished_from_a_generated_one():
