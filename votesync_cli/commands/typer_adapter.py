@@ -12,16 +12,15 @@ import re
 import sys
 import tempfile
 import traceback
-from collections.abc import Callable, Collection, Iterable, Iterator
-from copy import copy
-from dataclasses import fields
+from collections.abc import Callable, Iterable, Iterator
 from itertools import takewhile
-from typing import Annotated, Any, get_args, get_origin
+from typing import Any
 lazy import json
 
 import typer
 from typer.core import TyperCommand, TyperGroup
 
+from votesync_cli.commands.parameters import ParameterMixin
 from votesync_cli.errors import OPEN_FILES_HINT, EnvironmentFault, VotesyncError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.output.advice import advise_for, format_command
@@ -34,7 +33,6 @@ lazy from votesync_cli.views import page
 
 # A command's function returns a `Result`, an iterator of results, or an exit code.
 CommandFunction = Callable[..., Any]
-_TEXT_TYPES = str, str | None, list[str], list[str] | None
 
 # The sections of a command's help, from the most common options to the least common.
 _SECTION_ORDER = (
@@ -48,52 +46,7 @@ _SECTION_ORDER = (
 )
 
 
-class _ParameterMixin:
-    """Adds the global options to a command or a group, and lets Typer convert only the values that need it.
-
-    Typer would also convert defaults and plain text. For that it imports pydantic, which takes a quarter of a short command.
-    """
-
-    callback: Any
-    no_args_is_help: bool
-    _parser: Any = None
-    _skipped: Collection[str] = ()
-
-    def get_params(self, ctx: Any) -> list[Any]:
-        """Return the own parameters and the global options. During `parse_args`, these are the ones to convert."""
-        own = super().get_params(ctx)  # type: ignore[misc]  # Click's class follows the mixin
-        return [param for param in _with_global_options(own, ctx) if param.name not in self._skipped]
-
-    def make_parser(self, ctx: Any) -> Any:
-        """Return a parser that knows all parameters."""
-        return self._parser or super().make_parser(ctx)  # type: ignore[misc]  # likewise
-
-    def parse_args(self, ctx: Any, args: list[str]) -> Any:
-        """Put the values into the context, and return the remaining words."""
-        if not ctx.resilient_parsing and (args or not self.no_args_is_help):  # otherwise all parameters are listed
-            self._choose_skipped(ctx, args)
-        try:
-            return super().parse_args(ctx, args)  # type: ignore[misc]  # likewise
-        finally:
-            self._parser = None
-            self._skipped = ()
-
-    def _choose_skipped(self, ctx: Any, args: list[str]) -> None:
-        self._parser = self.make_parser(ctx)
-        given = {name: value for name, value in self._parser.parse_args(list(args))[0].items() if value is not None}
-        if "help" in given:
-            return
-        texts = _list_text_parameters(ctx.find_root().command.callback) | _list_text_parameters(self.callback)
-        params = self.get_params(ctx)
-        for param in (param for param in params if param.name in given and param.name in texts):
-            value = given[param.name] if isinstance(given[param.name], str) else list(given[param.name])
-            value = param.callback(ctx, param, value) if param.callback else value
-            if param.expose_value:
-                ctx.params[param.name] = value
-        self._skipped = [param.name for param in params if (param.name in texts if param.name in given else not param.required)]
-
-
-class VotesyncCommand(_ParameterMixin, TyperCommand):
+class VotesyncCommand(ParameterMixin, TyperCommand):
     """A command without subcommands."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> Any:
@@ -139,7 +92,7 @@ class VotesyncCommand(_ParameterMixin, TyperCommand):
         return [(param.metavar, param.help or "") for param in params if param.param_type_name == "argument"]
 
 
-class VotesyncGroup(_ParameterMixin, TyperGroup):
+class VotesyncGroup(ParameterMixin, TyperGroup):
     """A command with subcommands, such as `votesync runs show`. With `invoke_without_command`, the first is the default."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> Any:
@@ -238,19 +191,6 @@ def _check_quoted(ctx: Any, option_names: list[str], args: list[str]) -> None:
         ctx.fail(f'Put the whole command in quotes: {args[index]} "{" ".join(words)}"')
 
 
-def _with_global_options(own: list[Any], ctx: Any) -> list[Any]:
-    """Add the global options to a command's own, leaving out option names that the command uses itself (`tail -f`)."""
-    root = ctx.find_root().command
-    if root is ctx.command:
-        return own
-    taken = {name for param in own for name in param.opts}
-    global_names = {field.name for field in fields(GlobalOptions)}
-    shared = [copy(option) for option in root.params if option.name in global_names]
-    for option in shared:
-        option.opts = [name for name in option.opts if name not in taken]
-    return [*own[:-1], *shared, own[-1]]  # --help is the last one
-
-
 def _as_callback(function: CommandFunction) -> Callable[..., None]:
     """Wrap a command's function for Typer: its first parameter becomes a context, and each member of a group an option."""
     _, *own = inspect.signature(function, eval_str=True).parameters.values()
@@ -270,13 +210,6 @@ def _as_callback(function: CommandFunction) -> Callable[..., None]:
         options += [option.replace(kind=option.KEYWORD_ONLY) for option in groups.get(parameter.name, [parameter])]
     call.__signature__ = inspect.Signature(options)  # type: ignore[attr-defined]  # what `inspect.signature` looks for first
     return call
-
-
-def _list_text_parameters(callback: Callable[..., Any] | None) -> set[str]:
-    """Return the names of the parameters that a function gets as they were typed."""
-    parameters = inspect.signature(callback).parameters.values() if callback else ()
-    declared = {each.name: get_args(each.annotation) for each in parameters if get_origin(each.annotation) is Annotated}
-    return {name for name, (kind, option) in declared.items() if kind in _TEXT_TYPES and not option.parser}
 
 
 def _run(function: CommandFunction, global_options: GlobalOptions, own: dict[str, Any]) -> int:

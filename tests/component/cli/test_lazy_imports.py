@@ -1,8 +1,11 @@
 """Lazy imports are spelled correctly, keep short commands short, and stay out of programs that import votesync."""
 
 import pytest
+import typer
 
 from tests.support.cli import python, votesync
+from votesync_cli.commands.app import COMMANDS, load_command
+from votesync_cli.commands.parameters import convert_simply, list_declarations
 
 IMPORT_ALL = """
 import importlib, pkgutil, sys
@@ -40,10 +43,34 @@ def test_a_lazy_import_takes_nothing_from_the_node_runtime_of_a_standalone_proje
 
 
 @pytest.mark.parametrize(
-    "line", ["--version", "ps --json", "send x", "tail --no-follow -n 2", "-p lab verify --strict", "kill 1"]
+    "line",
+    [
+        "--version",
+        "ps --json",
+        "send x",
+        "tail --no-follow -n 2",
+        "-p lab verify --strict",
+        "kill 1",
+        "status --timeout 3",
+        "verify --messages 9",
+        "verify --run latest",
+    ],
 )
-def test_a_command_with_only_flags_and_text_imports_no_converter(tmp_path, line):
+def test_a_command_with_simple_values_imports_no_converter(tmp_path, line):
     votesync(tmp_path, "generate", "--nodes", "1")
-    loaded = python("-c", RUN_COMMAND, "--engine", "local", *line.split(), cwd=tmp_path).stdout.split()
+    loaded = python("-c", RUN_COMMAND, "--engine", "local", *line.split(), cwd=tmp_path, code=None).stdout.split()
     assert "typer" in loaded
     assert {"pydantic", "docker", "jinja2", "cryptography"}.isdisjoint(loaded)
+
+
+@pytest.mark.parametrize("name", COMMANDS)
+def test_a_simple_value_is_what_typer_would_make_of_it(name, tmp_path):
+    group = load_command(name)
+    for command in group, *getattr(group, "commands", {}).values():
+        declared = list_declarations(command.callback)
+        for param in (param for param in command.params if not getattr(param, "is_flag", False)):
+            param.callback = None
+            for text in "0", "1", "007", "65", "70000", "9" * 19, "-1", "1.5", "2m", "", "é", "٣", "-", str(tmp_path):
+                given = [text] if param.multiple or param.nargs == -1 else text
+                if (value := convert_simply(given, *declared[param.name])) is not None:
+                    assert value == param.process_value(typer.Context(command), given), (param.name, text)

@@ -36,6 +36,7 @@ threading.Timer.start = start_and_join_once
 )
 def test_ctrl_c_during_startup_is_quiet(tmp_path, module, program):
     (tmp_path / f"{module}.py").write_text(program)
+    (tmp_path / "compose.yml").write_text("services: {}")  # so that `ps` imports yaml
     assert python(*MAIN, "ps", code=130, cwd=tmp_path).stderr == ""
 
 
