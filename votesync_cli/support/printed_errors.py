@@ -11,6 +11,7 @@ ERROR_LINES = 14  # maximum number of lines to show of an error
 LINE_LENGTH = 200
 EXCERPT_LINES = 500  # lines that are kept of a long output: around its first uncaught error, and at its end
 
+_COLOR = re.compile(r"\x1b\[[\d;]*+m")
 _GO_FATAL = "fatal error: (?:all goroutines|concurrent map|sync: |stack overflow|runtime: )"  # from its runtime
 # The line that names an error in Python, JavaScript, Java, Go and Rust.
 _ERROR = re.compile(
@@ -72,7 +73,7 @@ def find_error(lines: Sequence[str], *, has_exited: bool) -> PrintedError | None
 
     An error that a running node has handled is returned only if it is among its last lines.
     """
-    lines = [_GROUP_MARGIN.sub("", line) for line in lines]
+    lines = _clean_lines(lines)
     errors = _index_errors(lines)
     if errors and has_exited:
         return errors[_find_fatal_error(lines, errors)]
@@ -87,10 +88,14 @@ def find_main_error(lines: Sequence[str]) -> PrintedError | None:
 
     A program that has printed the same frames before has survived that error.
     """
-    errors = [each for each in _index_errors([_GROUP_MARGIN.sub("", line) for line in lines]).values() if each.has_top_frame]
+    errors = [each for each in _index_errors(_clean_lines(lines)).values() if each.has_top_frame]
     if not errors or errors[-1].is_harmless or any(each.lines[:-1] == errors[-1].lines[:-1] for each in errors[:-1]):
         return None
     return errors[-1]
+
+
+def _clean_lines(lines: Iterable[str]) -> list[str]:
+    return [_GROUP_MARGIN.sub("", remove_colors(line)) for line in lines]
 
 
 def _index_errors(lines: Sequence[str]) -> dict[int, PrintedError]:
@@ -163,11 +168,16 @@ def _shorten_stack(lines: Sequence[str], limit: int, *, is_innermost_last: bool 
     return shortened
 
 
+def remove_colors(text: str) -> str:
+    """Return a text without colours. Python and Node.js add them to an error if the service has `tty: true`."""
+    return _COLOR.sub("", text)
+
+
 def excerpt_output(parts: Iterable[str]) -> tuple[str, ...]:
     """Return the lines that a report may quote of an output of any length. Each part is one or more whole lines."""
     around_error: list[str] = []
     last = deque[str](maxlen=EXCERPT_LINES)
-    for part in parts:
+    for part in map(remove_colors, parts):
         lines = part.split("\n")
         if not around_error and (match := _UNCAUGHT.search(part)):
             start = part.count("\n", 0, match.start())

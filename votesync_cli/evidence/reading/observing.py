@@ -35,7 +35,7 @@ from votesync_cli.evidence.runs.starts import Start
 from votesync_cli.evidence.runs.verdicts import OUTDATED, RunVerdict, update_verdict
 from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.support.jsonlines import parse_json_lines, pick_attributes
-from votesync_cli.support.printed_errors import escape_for_terminal, find_main_error
+from votesync_cli.support.printed_errors import escape_for_terminal, find_main_error, remove_colors
 from votesync_cli.support.unanswered_message import UnansweredMessage
 from votesync_cli.verify.result.run_facts import IdleNode
 from votesync_cli.verify.result.stored_facts import FileState, ServiceFailure, StoredFacts
@@ -245,5 +245,5 @@ def _read_idle_node(run_evidence: RunEvidence, node: ServiceState, recorded: Fil
     if run_evidence.engine and run_evidence.project and recorded is None:
         with suppress_and_log(VotesyncError):
             logged = run_evidence.engine.logs(run_evidence.project, [node.service], follow=False, since=None)
-            printed_at = max((line.ts for line in logged if error.message in line.line), default=0.0)
+            printed_at = max((line.ts for line in logged if error.message in remove_colors(line.line)), default=0.0)
     return IdleNode(node.service, last_line, [escape_for_terminal(line) for line in error.lines], printed_at)
