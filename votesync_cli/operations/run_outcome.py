@@ -127,7 +127,6 @@ def _gather_facts(
         may_be_custom=evidence.may_be_custom,
         is_only_text=not (run_evidence.project or run_evidence.record_directory),
         is_strict=request.is_strict,
-        is_restored=bool(evidence.restored_size),
         is_repaired=any(repair.ts >= run_evidence.began_at for repair in report.repairs),
     )
 

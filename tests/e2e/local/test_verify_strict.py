@@ -38,7 +38,7 @@ def check_strictly(cluster, code):
     return json.loads(cluster.cli("--json", "verify", "--strict", code=code).stdout.splitlines()[-1])["reason"]
 
 
-def test_a_backup_vouches_for_its_bytes_and_for_no_others(make_cluster, tmp_path):
+def test_a_restore_is_no_evidence_and_the_next_step_leads_to_a_pass(make_cluster, tmp_path):
     original = make_cluster("original", 1)
     original.up("--clients", "1", "--messages", "2")
     original.await_clients()
@@ -49,13 +49,13 @@ def test_a_backup_vouches_for_its_bytes_and_for_no_others(make_cluster, tmp_path
     restored.cli("restore", str(tmp_path / "log.tar.gz"), "-p", restored.directory.name)
     restored.cli("up")
     restored.await_clients()
-    assert check_strictly(restored, 0) == "passed"
-    restored.cli("send", "after")
-    assert "as the backup and the clients' histories show" in restored.rows("verify", "--strict")[-1]["sentence"]
-
-    for history in restored.directory.glob("shared_data/history/*.jsonl"):
-        history.unlink()
-    assert check_strictly(restored, 3) == "no-evidence"
+    result = restored.rows("verify")[-1]
+    assert result["verdict"] == "PASS"
+    assert "no-invention" in result["not_checked"]
+    assert "backup" not in result["sentence"]
+    strict = json.loads(restored.cli("--json", "verify", "--strict", code=3).stdout.splitlines()[-1])
+    assert strict["reason"] == "no-evidence"
+    assert strict["next_step"].endswith("\n  votesync verify")
 
 
 def test_the_vote_logs_show_a_cut_of_which_killed_nodes_know_nothing(make_cluster):

@@ -91,16 +91,6 @@ def record_recovery(history: Path, record: Mapping[str, Any]) -> None:
     write_file(history / RECOVERIES_FILE, json.dumps([*earlier, record], indent=1) + "\n")
 
 
-def read_restored_size(history: Path) -> int:
-    """Return how many of the file's first bytes come from a backup, whose checksum `restore` has compared with them."""
-    restored = 0
-    for record in read_recoveries(history):
-        match record:
-            case {"size": int(size)}:
-                restored = size if "backup" in record else min(restored, size)
-    return restored
-
-
 def recovery_notes(history: Path) -> list[str]:
     """Return a note for the verdict about each recovery, since the guarantees do not hold across one."""
     notes = []

@@ -15,7 +15,7 @@ import msgspec
 
 from votesync_cli.cluster.deploy.failures import has_ended, has_finished
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL
-from votesync_cli.cluster.project.recovery import read_restored_size, recovery_notes
+from votesync_cli.cluster.project.recovery import recovery_notes
 from votesync_cli.cluster.project.services import JOURNAL_DIR, NodeKind
 from votesync_cli.errors import VotesyncError
 from votesync_cli.evidence.reading.earlier_runs import read_vote_logs
@@ -217,7 +217,6 @@ def read_for_checker(run_evidence: RunEvidence, *, keep_logs: bool = False) -> E
         session_noun=run_evidence.node_names.session_noun,
         client_starts=_find_client_starts(run_evidence),
         nodes_started_at=find_last_start(run_evidence),
-        restored_size=read_restored_size(run_evidence.history),
         is_original=run_evidence.is_original,
         is_project=run_evidence.is_live and not run_evidence.overrides.journals,
         node_kind=run_evidence.node_kind,

@@ -25,7 +25,7 @@ def check_own_nodes(facts: RunFacts) -> Findings:
     else:
         yield on_run(Code.PASSED, "nothing has crashed")
     yield from check_count(facts, has_ended=not (facts.state.running_clients or facts.state.write_obstacle or chaos))
-    yield _check_messages(file, is_restored=facts.is_restored)
+    yield _check_messages(file)
     for rule in file.failed_rules:
         if rule not in file.broken_rules:  # these nodes have one format, and end each round
             yield Finding(Question.FORMAT if rule == "framing" else Question.MESSAGES, Code.BROKEN_RULE, RULES[rule].failure)
@@ -38,14 +38,13 @@ def check_own_nodes(facts: RunFacts) -> Findings:
             yield Finding(question, Code.NO_EVIDENCE, f"the evidence does not cover the whole file for {rule}")
 
 
-def _check_messages(file: FileFacts, *, is_restored: bool) -> Finding:
+def _check_messages(file: FileFacts) -> Finding:
     """Return the evidence by which a lost or a repeated message would have shown."""
     if not file.messages:
         return on_messages(Code.EMPTY_FILE, "the file is empty, so there is nothing to check")
     text = f"each message is in the file once ({file.messages:,} in all)"
-    witnesses = _WITNESSES | {"no-loss": f"the backup and {_WITNESSES['no-loss']}"} if is_restored else _WITNESSES
     if rule := next((rule for rule in _WITNESSES if rule in file.passed_rules), None):
-        return on_messages(Code.PASSED, f"{text}, as {witnesses[rule]} show")
+        return on_messages(Code.PASSED, f"{text}, as {_WITNESSES[rule]} show")
     if rule := next((rule for rule in _WITNESSES if rule in file.partly_checked_rules), None):
-        return on_messages(Code.PASSED, f"{text}, as {witnesses[rule]} show for {file.partly_checked_rules[rule]}")
+        return on_messages(Code.PASSED, f"{text}, as {_WITNESSES[rule]} show for {file.partly_checked_rules[rule]}")
     return on_messages(Code.NO_EVIDENCE, f"neither histories nor journals show whether {file.content} are all")

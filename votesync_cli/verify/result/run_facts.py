@@ -117,7 +117,6 @@ class RunFacts(NamedTuple):
     is_only_text: bool = False  # the file belongs to no project and no run
     is_strict: bool = False
     may_be_stale: bool = False  # the file is a copy that could not be brought up to date
-    is_restored: bool = False  # a backup vouches for the beginning of the file
     is_repaired: bool = False  # the file was changed in this run, and the nodes have repaired it
 
     def name_limit(self) -> str:

@@ -74,7 +74,6 @@ class Evidence:
     session_noun: str = "session"  # the user's word for it
     client_starts: ClientStarts = field(default_factory=ClientStarts)
     nodes_started_at: float = 0.0  # Unix time of their last start, if that is known
-    restored_size: int = 0  # a backup vouches for these first bytes, whose histories and vote logs it does not have
     is_disk_full: bool = False  # so votesync's own nodes cannot finish a round
 
     @property
@@ -128,14 +127,13 @@ class _Checker:
         self._order = RoundOrderChecker(evidence.author)
         self._sessions = SessionOrderChecker(evidence.session_noun, evidence.client_starts)
         self._histories = None
-        if evidence.histories or evidence.restored_size:
+        if evidence.histories:
             self._histories = HistoryChecker(
-                evidence.histories or Histories(),
+                evidence.histories,
                 allows_any_node=evidence.allows_any_node,
                 noun=evidence.session_noun,
-                restored_size=evidence.restored_size,
             )
-        self._votes = VotesChecker(evidence.votes, evidence.restored_size) if evidence.votes else None
+        self._votes = VotesChecker(evidence.votes) if evidence.votes else None
         self._remarks: list[PagePart] = list(evidence.notes)
         self._findings: list[Finding] = []
         self._allows_no_space = evidence.node_kind.is_hand_written or (evidence.is_bare and not evidence.histories)

@@ -46,16 +46,11 @@ class HistoryChecker:
     """Checks all four rules in one pass, and finds the `swaps` for `session-order`.
 
     With `allows_any_node`, a block may name a node that its client did not send the message to. `noun` is the user's word
-    for a session. A backup vouches for the blocks in the first `restored_size` bytes, so these need no history.
+    for a session.
     """
 
-    def __init__(
-        self, histories: Histories, *, allows_any_node: bool = False, noun: str = "session", restored_size: int = 0
-    ) -> None:
+    def __init__(self, histories: Histories, *, allows_any_node: bool = False, noun: str = "session") -> None:
         self._histories = histories
-        self._restored_size = restored_size
-        self._restored_lines = 0  # of the blocks so far
-        self._restored: Counter[bytes] = Counter()  # blocks that no history has, by session
         self._allows_any_node = allows_any_node
         self._noun = noun
         self._sessions = {name: SessionMatcher(history) for name, history in histories.sessions.items()}
@@ -78,9 +73,6 @@ class HistoryChecker:
     def feed(self, batch: BlockBatch) -> None:
         """Match the blocks with the messages sent."""
         self._blocks += len(batch)
-        if batch.offset < self._restored_size:
-            last_lines = (line for line, end in batch.round_ends() if end >= self._restored_size)
-            self._restored_lines = next(last_lines, batch.last_line)
         if not (batch.is_uniform and self._feed_fast(batch)):
             for block in range(len(batch)):
                 self._feed_block(batch, block)
@@ -139,7 +131,7 @@ class HistoryChecker:
         if session is None:
             if not name:
                 self.add_unreadable(batch.body_of(block))
-            self._count_unrecorded(batch, block)
+            self._uncovered[batch.sessions[block]] += 1
             return
         history = session.history
         highest = history.first + session.expected - 1
@@ -172,11 +164,7 @@ class HistoryChecker:
         if match.kind is MatchKind.UNKNOWN and session.has_complete_history:
             self._add_invention(history, match.position, locate_block(batch, block))
         else:
-            self._count_unrecorded(batch, block)
-
-    def _count_unrecorded(self, batch: BlockBatch, block: int) -> None:
-        is_restored = self._restored_lines and batch.line_of(block) <= self._restored_lines
-        (self._restored if is_restored else self._uncovered)[batch.sessions[block]] += 1
+            self._uncovered[batch.sessions[block]] += 1
 
     def _check_content(self, history: SessionHistory, index: int, batch: BlockBatch, block: int) -> None:
         """Check that a recorded message may be in the file: not refused, with the acknowledged text, through its node."""
@@ -233,8 +221,8 @@ class HistoryChecker:
     # --- the results ---
 
     def recorded_sessions(self) -> set[bytes]:
-        """Return the sessions all of whose blocks are recorded messages, or come from a backup."""
-        return (self._sessions.keys() | self._restored.keys()) - self._uncovered.keys()
+        """Return the sessions all of whose blocks are recorded messages."""
+        return self._sessions.keys() - self._uncovered.keys()
 
     def disputed_sessions(self) -> set[bytes]:
         """Return the sessions whose only unrecorded blocks have replaced acknowledged messages. Call `finish` first."""
@@ -259,7 +247,7 @@ class HistoryChecker:
             real_time_detail = "each client has its own clock"
             real_time_coverage = Coverage(0, self._blocks, "message")
             real_time_needs = _NEEDS_COMMON_CLOCK
-        found = plural(recorded - self._restored.total(), "message")
+        found = plural(recorded, "message")
         invention_detail = f"{found} found in the histories of {sessions}"
         invention_coverage = Coverage(recorded - self._unknown_node, self._blocks, "message")
         loss_detail = f"{plural(acked, 'acknowledged message')} from {sessions}"

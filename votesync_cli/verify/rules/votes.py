@@ -26,11 +26,10 @@ class VotesChecker:
     If no log has the ballot, the votes for the next round number count.
 
     Only a `decided` line proves a violation: it names another size, another content, or too few votes. A round with too few
-    votes in the logs and no such line is not covered, unless a backup vouches for it: it is in the first `restored_size` bytes.
+    votes in the logs and no such line is not covered.
     """
 
-    def __init__(self, evidence: VoteIndex, restored_size: int = 0) -> None:
-        self._restored_size = restored_size
+    def __init__(self, evidence: VoteIndex) -> None:
         self._evidence = evidence
         self._lines = array("Q", [1])  # where each round starts, and where the next one would
         self._starts = array("Q", [0])
@@ -64,7 +63,7 @@ class VotesChecker:
             is_proven = not ballots and self._find_round_without_ballot()
         if is_proven:
             self._proven_rounds += 1
-        elif end > self._restored_size:
+        else:
             self._uncovered_lines.append(first)
         return ""
 
@@ -157,7 +156,7 @@ class VotesChecker:
         rounds = len(self._starts) - 1
         coverage = Coverage(rounds - len(self._uncovered_lines) - self._findings.count, rounds, "round")
         majority = RuleResult("majority", self._describe(), self._findings, coverage, self._describe_missing())
-        return majority, check_writers(self._evidence, self._starts, self._restored_size)
+        return majority, check_writers(self._evidence, self._starts)
 
     @property
     def last_round(self) -> int:

@@ -29,11 +29,8 @@ from votesync_cli.verify.verdict import Coverage, Place
 _SOURCE = "vote log"
 
 
-def check_writers(votes: VoteIndex, starts: Sequence[int], restored_size: int = 0) -> RuleResult:
-    """Return the result of `one-writer`. `starts` are the offsets of the file's rounds, followed by the end of the last.
-
-    A backup vouches for the rounds in the first `restored_size` bytes.
-    """
+def check_writers(votes: VoteIndex, starts: Sequence[int]) -> RuleResult:
+    """Return the result of `one-writer`. `starts` are the offsets of the file's rounds, followed by the end of the last."""
     violations: dict[WrittenTurns, str] = {}
     writers: dict[tuple[int, int, int, int], int] = {}  # by (term, round, attempt, turn)
     uncertain_offsets = set(votes.order.uncertain_offsets)
@@ -63,16 +60,14 @@ def check_writers(votes: VoteIndex, starts: Sequence[int], restored_size: int = 
     else:
         detail = ""
         needs = "logs with grants"
-    coverage = _measure_coverage(votes, starts, uncertain_offsets, restored_size)
+    coverage = _measure_coverage(votes, starts, uncertain_offsets)
     return RuleResult("one-writer", detail, findings, coverage, needs)
 
 
-def _measure_coverage(
-    votes: VoteIndex, starts: Sequence[int], uncertain_offsets: Iterable[int], restored_size: int
-) -> Coverage:
-    """Count the rounds of the file that were granted, repaired or restored, except those whose writer is uncertain."""
+def _measure_coverage(votes: VoteIndex, starts: Sequence[int], uncertain_offsets: Iterable[int]) -> Coverage:
+    """Count the rounds of the file that were granted or repaired, except those whose writer is uncertain."""
     covered = bytearray(len(starts))  # the last item stands for everything after the checked part of the file
-    for start, end in (*votes.repairs, (0, restored_size)):
+    for start, end in votes.repairs:
         first = bisect_left(starts, start)
         count = len(covered[first : bisect_left(starts, end)])
         covered[first : first + count] = b"\1" * count
