@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from itertools import chain
 
+from node_runtime.file_system import file_size
 from votesync_cli.cluster.deploy.compose_choice import choose_compose
 from votesync_cli.cluster.deploy.exits import format_failure, save_output
 from votesync_cli.cluster.deploy.monitor import StartMonitor
@@ -13,6 +14,7 @@ from votesync_cli.cluster.deploy.plan import Operation, group_operations, plan_r
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.parallel import change_in_parallel
+from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, Interrupted, TimedOut, VotesyncError
@@ -30,6 +32,7 @@ from votesync_cli.result import plural
 from votesync_cli.support.debug_log import suppress_and_log
 
 PATIENCE_SECONDS = 60.0
+_FIRST_MESSAGE_SECONDS = 15.0  # an edited node may be ready, and yet write nothing
 
 
 def create_monitor(engine: Engine, project: ComposeProject, options: UpOptions) -> StartMonitor:
@@ -87,7 +90,21 @@ class UpRun:
             backend.start_clients()
             if self._options.wait and self._project.checkers:  # they start with the clients
                 nodes = backend.monitor.wait_until_ready()
+        if self._options.wait and client_steps:
+            self._await_first_message()
         return nodes
+
+    def _await_first_message(self) -> None:
+        """Wait until a demo client has written, so that a `verify` right after `up` has something to check."""
+        project = self._project
+        senders = {client.name for client in project.clients if client.runs_votesync}
+        if not (senders and project.node_kind.is_built_in) or self._engine.hosts:
+            return
+        for _ in poll_for(_FIRST_MESSAGE_SECONDS, 0.1):
+            if file_size(project.output):
+                return
+            if not any(each.service in senders and each.state == "running" for each in self._engine.observe(project)):
+                return
 
     def _watch_file(self, steps: Sequence[Operation]) -> None:
         """Keep the file, and note where it ends, before these steps start anything."""
