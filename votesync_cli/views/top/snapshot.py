@@ -239,7 +239,11 @@ def build_who_result(snapshot: ClusterSnapshot) -> CommandResult:
     elif snapshot.turn is not None:
         lines.append("It is the last turn of this round.")
     elif last is not None:
-        lines.append(f"Round {last.round} was the last, written by node {' then node '.join(map(str, last.writers))}.")
+        writers = " then node ".join(map(str, last.writers))
+        if last.end is not None and last.end < (snapshot.written or 0):
+            lines.append(f"The logs end at round {last.round}, written by node {writers}, but the file has later rounds.")
+        else:
+            lines.append(f"Round {last.round} was the last, written by node {writers}.")
     queues = {str(node.node): node.report.queue for node in snapshot.nodes if node.report.queue is not None}
     queued = ", ".join(f"{count:,} at node {node}" for node, count in queues.items() if count)
     if queued:

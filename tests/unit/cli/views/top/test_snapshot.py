@@ -198,7 +198,10 @@ def test_who_shows_that_no_node_is_writing():
 def test_who_shows_the_last_writer_if_no_node_is_writing():
     meter = RoundMeter()
     meter.add_items([structs.replace(make_round_view(7, EPOCH), turns=(TurnView(2, 1, 0, 10), TurnView(0, 1, 10, 20)))])
-    answer = who((status(0, queue=0), leads(holder=None, waiting=[], queue=0)), meter)
+    later = who((status(0, queue=0), leads(holder=None, waiting=[], queue=0)), meter)
+    assert "The logs end at round 7, written by node 2 then node 0, but the file has later rounds." in text_of(later.page)
+    end = meter.rounds[-1].end
+    answer = who((status(0, queue=0, written=end), leads(holder=None, waiting=[], queue=0, written=end)), meter)
     assert "Round 7 was the last, written by node 2 then node 0." in text_of(answer.page)
     (row,) = answer.to_json()
     assert row["last_written"] == {"round": 7, "writers": [2, 0]}
