@@ -3,8 +3,9 @@
 The exit codes are explained in docs/reference/exit-codes.md.
 """
 
+import contextlib
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from difflib import get_close_matches
 
 OPEN_FILES_HINT = "Allow more open files: ulimit -n 8192"
@@ -68,6 +69,17 @@ class Inconclusive(VotesyncError):
     """There was nothing to check."""
 
     exit_code = 3
+
+
+@contextlib.contextmanager
+def reserve_exit_code_for_fail() -> Iterator[None]:
+    """Let an error end a check with the exit code of INCONCLUSIVE in place of 1, which there means FAIL."""
+    try:
+        yield
+    except VotesyncError as error:
+        if error.exit_code == 1:
+            error.exit_code = Inconclusive.exit_code
+        raise
 
 
 class EnvironmentFault(VotesyncError):

@@ -16,7 +16,7 @@ from votesync_cli.cluster.engines.context import compose_file_path, read_project
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import MessagesOption, parse_duration_option
 from votesync_cli.commands.typer_adapter import print_error
-from votesync_cli.errors import UsageError
+from votesync_cli.errors import UsageError, reserve_exit_code_for_fail
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.chaos import run_chaos
 from votesync_cli.operations.chaos_setup import DEFAULT_SECONDS, ChaosSettings, StartFailed
@@ -58,6 +58,7 @@ DryRunOption = Annotated[bool, typer.Option("--dry-run", help="Only print the sc
 FreshOption = Annotated[bool, typer.Option("--fresh", help="Build and start over first, as `up --fresh` does.")]
 
 
+@reserve_exit_code_for_fail()
 def chaos(
     global_options: GlobalOptions,
     seed: SeedOption = None,

@@ -12,7 +12,7 @@ import typer
 
 from votesync_cli.cluster.project.compose.sources import OVERRIDES
 from votesync_cli.commands.options import HistoryOption, MessagesOption, RunOption, VotesOption
-from votesync_cli.errors import EnvironmentFault, UsageError
+from votesync_cli.errors import EnvironmentFault, UsageError, reserve_exit_code_for_fail
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, EvidenceSource, StandaloneFile
 from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source, find_other_project
@@ -46,6 +46,7 @@ JournalsOption = Annotated[
 ]
 
 
+@reserve_exit_code_for_fail()
 def verify(
     global_options: GlobalOptions,
     target: FileArgument = None,
