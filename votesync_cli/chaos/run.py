@@ -29,7 +29,6 @@ from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.errors import Interrupted, VotesyncError
 from votesync_cli.evidence.reading.file_growth import FileGrowth
 from votesync_cli.evidence.reading.observing import record_facts
-from votesync_cli.evidence.reading.service_findings import is_crash
 from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.evidence.votelog.clocks import measure_zero
@@ -87,8 +86,8 @@ class ChaosRun:
     """A run that follows its `plan` for so many `seconds`. `outcomes` grows as faults end.
 
     Its steps are `describe_plan`, `record_schedule` around `execute`, `wait_for_round`, `gather_facts` and `list_findings`.
-    `unexpected_exits` has the nodes that exited although this run had not stopped them, and `crashes` those of them whose
-    program is to blame. `start_errors` has the services that it stopped and the engine could not start again, which is not the
+    `unexpected_exits` has the nodes that exited although this run had not stopped them; the check decides which of them
+    have crashed. `start_errors` has the services that it stopped and the engine could not start again, which is not the
     cluster's fault.
     """
 
@@ -110,7 +109,6 @@ class ChaosRun:
     growth: FileGrowth = field(init=False)
     outcomes: list[FaultRecord] = field(default_factory=list)
     unexpected_exits: dict[str, str] = field(default_factory=dict)
-    crashes: dict[str, str] = field(default_factory=dict)
     start_errors: dict[str, str] = field(default_factory=dict)
     _has_restarts: bool = False  # the `restart` policy has started a node again
     _earlier_entries: int = 0
@@ -506,8 +504,6 @@ class ChaosRun:
             if node.service not in self.unexpected_exits:
                 self.unexpected_exits[node.service] = message
                 self.print_step(f"{message}!")
-            if not kind.is_built_in or is_crash(node, kind):  # otherwise a signal or the machine has ended it
-                self.crashes.setdefault(node.service, message)
 
     def list_missing_nodes(self) -> list[str]:
         """Return a clause for each node that something else has removed or paused. No program does that to itself."""

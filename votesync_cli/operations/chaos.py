@@ -2,7 +2,7 @@
 
 import contextlib
 import time
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -15,6 +15,7 @@ from votesync_cli.cluster.engines import context
 from votesync_cli.cluster.engines.base import EXITED_STATES, NodeStatus
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.path_text import remove_directories
+from votesync_cli.errors import EnvironmentFault
 from votesync_cli.evidence.reading.checking import CheckedRun
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS
 from votesync_cli.evidence.reading.finders import find_project_evidence
@@ -33,10 +34,11 @@ from votesync_cli.operations.run_outcome import conclude_run, list_private_direc
 from votesync_cli.operations.verification import CheckOptions, check_run
 from votesync_cli.output.advice import format_command
 from votesync_cli.output.progress import print_progress, show_status_line
+from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.verify.decision import Result
-from votesync_cli.verify.finding import Code, Step, on_run
+from votesync_cli.verify.finding import Code, Reply, Step, on_run
 from votesync_cli.verify.result.run_facts import summarize_file
-from votesync_cli.verify.result.stored_facts import ChaosFacts, Ending
+from votesync_cli.verify.result.stored_facts import STILL_WRITING, ChaosFacts, Ending
 from votesync_cli.verify.verdict import Report, show_answers
 
 
@@ -58,11 +60,11 @@ def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosRe
         with delay_writers(run.project.output) if may_rewrite else contextlib.nullcontext():
             found = find_project_evidence(run.project, run.engine, wait_seconds=ROUND_END_WAIT_SECONDS)
             checked = check_run(found, CheckOptions(keeps_logs=True))
-            logs = evaluation.vote_events(checked.run_evidence.logs.lines_by_node(), run.started_at, run.clock_zero)
+            logs = evaluation.vote_events(_read_log_lines(checked), run.started_at, run.clock_zero)
             counts = evaluation.count_activity(traffic, run.outcomes, [event for event, _ in logs])
             seen = _gather_facts(run, checked, counts, ending, failures, obstacle)
             seen = replace(seen, stops_run=is_stopped_next or (bool(run.project.clients) and run.stops_clients(ending)))
-            steps = list_test_steps(run, seen, settings.format_options(), is_fresh=settings.fresh, is_down=is_stopped_next)
+            steps = _list_steps(run, seen, settings, is_down=is_stopped_next)
             steps[Step.REPAIR] = checked.report.advice or steps[Step.REPAIR]
             report = conclude_run(checked, Request(settings.messages), test=seen, test_steps=steps)
         result = _describe_run(run, checked, report, seen, counts, logs, settings)
@@ -70,6 +72,23 @@ def run_chaos(global_options: GlobalOptions, settings: ChaosSettings) -> ChaosRe
         if not is_stopped_next:
             _stop_clients(run, ending)  # after the check, since a correct node need not survive the end of its client
     return result
+
+
+def _list_steps(run: ChaosRun, seen: ChaosFacts, settings: ChaosSettings, *, is_down: bool) -> dict[Step, str]:
+    """Return the next steps. A test that has run out of time is repeated with twice as much."""
+    list_steps = partial(list_test_steps, run, seen, is_fresh=settings.fresh, is_down=is_down)
+    steps = list_steps(settings.format_options())
+    lacks_load = any(finding.answer is Reply.NOT_TESTED for finding in seen.findings)
+    if lacks_load and (seen.ending in STILL_WRITING or (seen.delays_writes and not seen.writes_by_node)):
+        longer = list_steps(settings._replace(seconds=2 * settings.seconds).format_options())
+        steps |= {step: longer[step] for step in (Step.TEST, Step.SLOW_TEST) if step in longer}
+    return steps
+
+
+def _read_log_lines(checked: CheckedRun) -> Iterator[bytes]:
+    """Yield what the nodes have logged. The check has already said so if a log cannot be read."""
+    with suppress_and_log(EnvironmentFault):
+        yield from checked.run_evidence.logs.lines_by_node()
 
 
 def _repeat_finished_clients(run: ChaosRun) -> None:
@@ -128,13 +147,9 @@ def _gather_facts(
     if failures and (missing := run.list_missing_nodes()):  # then the cluster cannot be expected to recover
         doubts += missing
         failures = ()
-    doubts += [
-        f"{text}, although this test had not stopped it"
-        for name, text in run.unexpected_exits.items()
-        if name not in run.crashes
-    ]
+    others = (text for name, text in run.unexpected_exits.items() if name not in crashed)
+    doubts += [f"{text}, although this test had not stopped it" for text in others]
     findings = (
-        *(seen.blame(on_run(Code.CRASH, text)) for name, text in run.crashes.items() if name not in crashed),
         *(seen.blame(on_run(Code.HANG, failure)) for failure in failures),
         *(on_run(Code.TOO_LITTLE_LOAD, doubt) for doubt in doubts),
         *run.list_findings(seen, file, evidence),
@@ -182,7 +197,7 @@ def _describe_run(
         details,
         timeline,
         run.record,
-        logs_votes(run_evidence.node_kind, run_evidence.logs.lines_by_node()),
+        logs_votes(run_evidence.node_kind, _read_log_lines(checked)),
         written=None if has_histories else run.count_written(file),
         own_lines=own_lines,
         fields=fields,
