@@ -17,7 +17,7 @@ from votesync_cli.verify.result.questions import has_run_ended
 from votesync_cli.verify.result.run_facts import RunFacts
 
 _OPEN_STEPS = (Step.START, Step.WAIT, Step.LOOK, Step.WRITE, Step.TEST, Step.SLOW_TEST)  # each INCONCLUSIVE has one of these
-_NO_MORE_EVIDENCE = "Only a new file can have that evidence. To check this one as far as its evidence goes, run:"
+_NEW_FILE = "Only a new file can have that evidence, so check this one without --strict. Or move it aside, and start over:"
 
 
 class Request(NamedTuple):
@@ -57,9 +57,8 @@ def list_steps(
         steps[Step.LOOK] = format_next_step("To check the run as it was recorded, run:", f"{check} --run latest")
     if not facts.may_be_custom:
         if facts.is_strict:  # a new run continues the file, whose old lines would lack the evidence again
-            lenient = _format_check(facts._replace(is_strict=False), facts.expected_messages, request.run)
             is_writing = facts.state.running_clients and not facts.state.is_past
-            steps[Step.SLOW_TEST] = steps[Step.WAIT] if is_writing else format_next_step(_NO_MORE_EVIDENCE, lenient)
+            steps[Step.SLOW_TEST] = steps[Step.WAIT] if is_writing else _format_step(_NEW_FILE, ["down", "up --fresh"]) + again
         return steps
     slow_test = _list_slow_test(run_evidence, facts.expected_messages)
     title = "Test whether one node writes at a time:" if facts.file.has_own_format else "Test with slow nodes:"

@@ -171,6 +171,7 @@ def _gather_state(checked: CheckedRun, seen: Observation) -> RunState:
         unanswered=len(unanswered),
         needs_no_clients=run_evidence.has_declared_file and not clients,
         lacks_clients=evidence.may_be_custom and bool(services) and not (run_evidence.has_declared_file or clients),
+        has_running_nodes=any(each.role == "node" and not has_ended(each) for each in services),
         have_nodes_finished=have_nodes_finished,
         idle_nodes=seen.idle_nodes,
         may_write=evidence.may_be_custom and run_evidence.is_growing and not (seen.idle_nodes or have_nodes_finished),

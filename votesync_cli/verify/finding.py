@@ -112,6 +112,7 @@ class Finding:
     detail: str = ""  # sentences that are shown above the lines
     advice: str = ""  # sentences that are shown only if this finding decides the result
     is_gap: bool = False  # in the clients' numbers, which is no doubt if the run has as many messages as --messages says
+    is_repetition: bool = False  # of a message, which is proof if the run has more than that
 
     @property
     def answer(self) -> Reply:

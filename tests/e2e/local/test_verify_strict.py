@@ -55,7 +55,13 @@ def test_a_restore_is_no_evidence_and_the_next_step_leads_to_a_pass(make_cluster
     assert "backup" not in result["sentence"]
     strict = json.loads(restored.cli("--json", "verify", "--strict", code=3).stdout.splitlines()[-1])
     assert strict["reason"] == "no-evidence"
-    assert strict["next_step"].endswith("\n  votesync verify")
+    assert strict["next_step"].endswith(
+        "\n  votesync down\n  votesync up --fresh\nThen check again:\n  votesync verify --strict"
+    )
+    restored.cli("down")
+    restored.cli("up", "--fresh")
+    restored.await_clients()
+    assert check_strictly(restored, 0) == "passed"
 
 
 def test_the_vote_logs_show_a_cut_of_which_killed_nodes_know_nothing(make_cluster):
@@ -72,3 +78,10 @@ def test_the_vote_logs_show_a_cut_of_which_killed_nodes_know_nothing(make_cluste
     cluster.cli("start", "all")
     until(lambda: cluster.data() == data, "the file is repaired")
     assert check_strictly(cluster, 3) == "repaired"
+
+
+def test_verify_passes_right_after_up(make_cluster):
+    cluster = make_cluster("at-once", 1)
+    cluster.up("--clients", "1")
+    assert b"Mensagem" in cluster.data()
+    assert cluster.rows("verify")[-1]["verdict"] == "PASS"

@@ -225,13 +225,8 @@ def _list_idle_nodes(services: Sequence[ServiceState], pause: Pause) -> list[Ser
 
 
 def _add_unfinished_work(state: FileState, run_evidence: RunEvidence, unanswered: int) -> FileState:
-    file = run_evidence.file
-    growth = FileGrowth(file, 0.0)
-    has_open_round = bool(growth.messages and growth.count_open_messages())
-    changed_at = read_file_stamp(file if file.exists() else file.parent)[1] / 1e9  # the user may have removed it
-    started_at = max(each.started_at or 0 for each in run_evidence.services)
-    is_unwritten = not run_evidence.size and changed_at < started_at + _MARGIN_S
-    return replace(state, unanswered=unanswered, has_open_round=has_open_round, is_unwritten=is_unwritten)
+    growth = FileGrowth(run_evidence.file, 0.0)
+    return replace(state, unanswered=unanswered, has_open_round=bool(growth.messages and growth.count_open_messages()))
 
 
 def _read_idle_node(run_evidence: RunEvidence, node: ServiceState, recorded: FileState | None) -> IdleNode:

@@ -8,6 +8,7 @@ from votesync_cli.verify.finding import FAILURES, Code, Finding, Findings, Quest
 from votesync_cli.verify.result.message_count import count_added
 from votesync_cli.verify.result.own_nodes import check_own_nodes
 from votesync_cli.verify.result.questions import (
+    MAY_BEGIN_LATE,
     check_users_nodes,
     describe_unfinished_work,
     has_stopped_after_error,
@@ -27,9 +28,19 @@ def judge_run(facts: RunFacts, steps: Mapping[Step, str] | None = None) -> Concl
             Finding(question, Code.EMPTY_FILE, "the file of this run is gone, or was not recorded") for question in Question
         ]
     else:
-        findings += check_users_nodes(facts) if facts.may_be_custom else check_own_nodes(facts)
+        findings += _excuse_late_start(facts) if facts.may_be_custom else check_own_nodes(facts)
     findings += _check_file(facts)
     return decide(findings, _choose_needs(facts), steps)._replace(idle_nodes=list(_describe_idle_nodes(facts)))
+
+
+def _excuse_late_start(facts: RunFacts) -> Findings:
+    """Yield the findings on the user's nodes. If those still run and have not begun to write, a shortfall proves nothing."""
+    state = facts.state
+    has_begun = count_added(facts).number or facts.turns.seen or facts.file.has_open_round or state.unanswered
+    for finding in check_users_nodes(facts):
+        is_excused = finding.code in (Code.HANG, Code.MISSING_MESSAGES) and state.has_running_nodes and not has_begun
+        text = f"the nodes have written nothing, and {facts.expected_messages:,} were expected"
+        yield Finding(finding.question, Code.POSSIBLE_HANG, text, advice=MAY_BEGIN_LATE) if is_excused else finding
 
 
 def _choose_needs(facts: RunFacts) -> set[Question]:
@@ -41,7 +52,8 @@ def _choose_needs(facts: RunFacts) -> set[Question]:
         needs = {Question.FORMAT}
     elif facts.file.has_own_format or (facts.is_test and facts.tests[-1].delays_writes):
         needs = {Question.RUNS, Question.WRITERS}
-    return needs | {Question.MESSAGES} if facts.expected_messages else needs
+    is_only_counted = facts.file.has_own_format and count_added(facts).number == facts.expected_messages
+    return needs | {Question.MESSAGES} if facts.expected_messages and not is_only_counted else needs
 
 
 def _check_history(facts: RunFacts) -> Findings:
@@ -65,16 +77,22 @@ def _check_history(facts: RunFacts) -> Findings:
 def _prove_hang(state: FileState, expected: int) -> str:
     """Return a clause on what a file lacked when it had stopped, or ""."""
     due = min(state.expected, expected)  # a number that was raised since may include what a later start was to add
-    if state.added is not None and state.added < due:
+    if state.added and state.added < due:
         return f"the nodes had written only {state.added:,} of the {due:,} that were expected"
-    return describe_unfinished_work(state.unanswered, has_open_round=state.has_open_round, is_empty=state.is_unwritten)
+    return describe_unfinished_work(state.unanswered, has_open_round=state.has_open_round)
 
 
 def _check_file(facts: RunFacts) -> Findings:
     """Yield the broken rules and the signs of a mistake, whoever has written the nodes, and what only --strict counts."""
     file = facts.file
     yield from (Finding.of_broken_rule(rule, clause) for rule, clause in file.broken_rules.items())
-    yield from (sign for sign in file.signs if not (sign.is_gap and count_added(facts).number == facts.expected_messages))
+    count = count_added(facts).number
+    for sign in file.signs:
+        if sign.is_repetition and 0 < facts.expected_messages < count and not facts.earlier_count:
+            text = f"{sign.text}, and the file has {count:,} where {facts.expected_messages:,} were expected"
+            yield facts.blame(on_messages(Code.BROKEN_RULE, text, sign.lines))
+        elif not (sign.is_gap and count == facts.expected_messages):
+            yield sign
     if facts.may_be_stale:
         yield on_messages(Code.STALE_COPY, "this copy may be stale: it could not be brought up to date from the swarm")
     if not facts.is_strict:

@@ -23,7 +23,7 @@ def check_own_nodes(facts: RunFacts) -> Findings:
     if chaos and chaos.tested:
         yield on_run(Code.PASSED, f"the nodes recovered from {plural(chaos.tested, chaos.noun)} under load")
     else:
-        yield on_run(Code.PASSED, "nothing has crashed")
+        yield on_run(Code.PASSED, "no node has crashed by itself")
     yield from check_count(facts, has_ended=not (facts.state.running_clients or facts.state.write_obstacle or chaos))
     yield _check_messages(file)
     for rule in file.failed_rules:

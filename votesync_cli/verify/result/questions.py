@@ -15,6 +15,7 @@ from votesync_cli.verify.result.stored_facts import ChaosFacts
 from votesync_cli.verify.wording import count_unanswered, make_clause
 
 _ONE_PERMISSION = "by what the nodes printed, only one had the permission at a time"
+MAY_BEGIN_LATE = "The nodes hang, or have not begun to write yet."
 _NAME_COUNT = "If your program has handled that error, name the number of its messages with --messages."
 
 
@@ -54,6 +55,9 @@ def _describe_end(facts: RunFacts) -> Finding:
     if have_clients_finished and _may_have_given_up(facts):
         text = f"{plural(len(state.finished_clients), 'client')} finished, but may have given up on nodes that hang"
         return on_run(Code.DONE_OR_HANGS, text, advice="Check what the nodes printed last.")
+    if have_clients_finished and state.has_running_nodes and not is_known_to_be_whole(facts):
+        text = f"the clients have finished, but the nodes may hang after {count_added(facts).words}"
+        return on_run(Code.DONE_OR_HANGS, text)
     if chaos and chaos.tested:
         return on_run(Code.PASSED, f"the nodes still wrote after {plural(chaos.tested, chaos.noun)}")
     if state.have_nodes_finished:
@@ -61,7 +65,7 @@ def _describe_end(facts: RunFacts) -> Finding:
     if have_clients_finished:
         return on_run(Code.PASSED, f"{plural(len(state.finished_clients), 'client')} finished")
     if is_known_to_be_whole(facts):
-        ending = _name_stopped(state.stopped_nodes, "killed or stopped") or "nothing has crashed"
+        ending = _name_stopped(state.stopped_nodes, "killed or stopped") or "no node has crashed by itself"
         return on_run(Code.PASSED, f"the nodes wrote {count_added(facts).words}, and {ending}")
     if facts.file.has_own_format:
         return on_run(Code.NO_EVIDENCE, "nothing shows that the nodes are done")
@@ -165,13 +169,11 @@ def _check_calm_end(facts: RunFacts) -> Findings:
         yield on_run(Code.STILL_RUNNING, text, advice="The rest needs a check too.")
 
 
-def describe_unfinished_work(unanswered: int, *, has_open_round: bool, is_empty: bool) -> str:
+def describe_unfinished_work(unanswered: int, *, has_open_round: bool) -> str:
     """Return a clause on what proves a hang, if the file has stopped while clients run or wait; otherwise ""."""
     if unanswered:
         return count_unanswered(unanswered)
-    if has_open_round:
-        return "the file ends within a round"
-    return "the file is empty, although clients were running" if is_empty else ""
+    return "the file ends within a round" if has_open_round else ""
 
 
 def _check_stall(facts: RunFacts) -> Finding:
@@ -181,8 +183,10 @@ def _check_stall(facts: RunFacts) -> Finding:
     pause = f"nothing was written for {state.stalled_seconds:,.0f}s"
     if state.stopped_nodes:  # the assignment does not require that the others go on
         return on_run(Code.STOPPED, f"{_name_stopped(state.stopped_nodes, 'killed or stopped')}, and {pause}")
-    proof = describe_unfinished_work(state.unanswered, has_open_round=file.has_open_round, is_empty=not file.size)
+    proof = describe_unfinished_work(state.unanswered, has_open_round=file.has_open_round)
     shortfall = describe_shortfall(facts)
+    if not (proof or file.size):
+        return on_run(Code.POSSIBLE_HANG, f"{pause}, and the file is empty", advice=MAY_BEGIN_LATE)
     if proof or (shortfall and _rules_out_loss(file)):  # otherwise, the clients may have sent them all
         facts_of_hang = ", and ".join(filter(None, (pause, proof)))
         text = "; ".join(filter(None, (facts_of_hang, shortfall)))
@@ -305,7 +309,9 @@ def _count_messages(facts: RunFacts) -> Finding:
         return on_messages(Code.EMPTY_FILE, text)
     count = count_added(facts)
     is_expected = 0 < count.number == facts.expected_messages
-    if is_expected and (file.has_own_format or (facts.earlier_count and not file.unread_lines)):
+    if is_expected and file.has_own_format:
+        return on_messages(Code.NO_EVIDENCE, f"the nodes wrote {count.words}, as expected, but only their number was checked")
+    if is_expected and facts.earlier_count and not file.unread_lines:
         return on_messages(Code.PASSED, f"the nodes wrote {count.words}, as expected")
     if file.unread_lines:
         code = Code.OWN_FORMAT if file.has_own_format else Code.NO_EVIDENCE
@@ -352,10 +358,11 @@ def _explain_doubtful_count(facts: RunFacts) -> str:
         return "A lost one would show only if each client sent the numbers 1, 2, 3 and so on"
     if file.first_number > 1:
         return f"But a client begins with {file.first_number}, so earlier ones may be missing"
-    has_finished = (facts.state.finished_clients or facts.state.have_nodes_finished) and _is_over(facts)
+    state = facts.state
+    has_finished = (state.finished_clients or state.have_nodes_finished) and _is_over(facts) and not state.has_running_nodes
     if has_finished or (chaos and chaos.ending == "writing"):
         return ""
-    return "Their numbers have no gap, but the clients may have more to send"
+    return "Their numbers have no gap, but later ones may be missing"
 
 
 # --- Does one node write at a time? ---

@@ -88,6 +88,7 @@ class RunState(NamedTuple):
     is_past: bool = False  # this is the state in which the run was recorded
     needs_no_clients: bool = False  # the file is declared, and the project has no clients
     lacks_clients: bool = False  # the user's nodes need clients, and the run has none that votesync knows
+    has_running_nodes: bool = False
     have_nodes_finished: bool = False  # the file is declared, and all nodes have exited with 0
     stopped_nodes: Sequence[str] = ()  # ended by a signal
     idle_nodes: Sequence[IdleNode] = ()

@@ -35,7 +35,6 @@ class FileState:
     # What was unfinished if it had stopped while clients ran or waited:
     unanswered: int = 0
     has_open_round: bool = False
-    is_unwritten: bool = False
     written_at: float = 0.0
     error_times: Mapping[str, float] = field(default_factory=dict)  # when each node that still ran had printed a traceback
     is_appended: bool = False  # it was seen to grow, and never to be overwritten

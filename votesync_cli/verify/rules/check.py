@@ -38,6 +38,7 @@ from votesync_cli.verify.rules.sections import (
     check_sections,
     choose_result,
     describe_extra_sections,
+    doubt_unchecked_sections,
     withdraw_overlaps,
 )
 from votesync_cli.verify.rules.votes import VotesChecker
@@ -363,6 +364,8 @@ class _Checker:
             if by_sections.findings.count and self._evidence.node_kind.has_assumed_roles:
                 by_sections, doubt = withdraw_overlaps(by_sections)
                 self._findings.append(doubt)
+            elif not (by_sections.findings.count or self._votes):
+                self._findings += doubt_unchecked_sections(printed, self._framing)
             if remark and (printed.sections or self._votes is None):  # nodes that log their votes need not print any
                 self._remarks.insert(0, remark)
             results["one-writer"] = choose_result(results.get("one-writer"), by_sections)

@@ -179,7 +179,7 @@ class SentMessages:
                 " If it was sent once, that breaks no-duplicate, which only a history can prove."
             )
             quote = Counterexample("", (first, second)).quote
-            yield on_messages(Code.POSSIBLE_LOSS, "a message is in the file twice", quote.lines, detail)
+            yield on_messages(Code.POSSIBLE_LOSS, "a message is in the file twice", quote.lines, detail, is_repetition=True)
 
     def _find_repetitions(self, name: bytes) -> Iterator[tuple[bytes, Place, Place]]:
         """Yield both places of each repetition. Only a count or a time in microseconds tells one message from the next."""

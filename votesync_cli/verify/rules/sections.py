@@ -15,7 +15,7 @@ from votesync_cli.sections.reader import (
     describe_ambiguous_marker,
     find_overlaps,
 )
-from votesync_cli.verify.finding import Code, Finding, on_writers
+from votesync_cli.verify.finding import Code, Finding, Findings, on_writers
 from votesync_cli.verify.readers.history import Histories
 from votesync_cli.verify.readers.quoting import parse_number, printable_text
 from votesync_cli.verify.rules.file import FramingChecker
@@ -23,6 +23,7 @@ from votesync_cli.verify.rules.rule_result import RuleResult, Violations
 from votesync_cli.verify.verdict import Coverage, Place
 
 _OVERLAP_HINT = "A node may print ENTER only after it has got the permission, and has to print LEAVE before it passes that on."
+_PRINT_ALIKE = "Let each node print one ENTER and one LEAVE for each message, with six digits after the point, or print none."
 
 
 def check_sections(
@@ -68,6 +69,13 @@ def check_sections(
         return result, f"The ENTER and LEAVE lines were not checked: {obstacle}."
     sentence = f"No two nodes were in the critical section at once ({plural(total, 'section')})."
     return result, "" if coverage.is_complete or not total else f"{sentence} That covers only {coverage}."
+
+
+def doubt_unchecked_sections(printed: PrintedSections, file: FramingChecker) -> Findings:
+    """Yield a doubt if several nodes have printed markers with times, which could not be checked and may hide an overlap."""
+    has_obstacle = printed.obstacle or (printed.ignored and len(printed.sections) < file.blocks)
+    if has_obstacle and len({marker.node for marker in (*printed.markers, *printed.ignored)}) > 1:
+        yield on_writers(Code.POSSIBLE_TWO_WRITERS, "the ENTER and LEAVE lines could not be checked", advice=_PRINT_ALIKE)
 
 
 def withdraw_overlaps(result: RuleResult) -> tuple[RuleResult, Finding]:

@@ -471,3 +471,13 @@ def test_a_finding_has_the_steps_of_both_nodes_in_the_order_of_time():
         ("a", "replaces the file: 110"),
     ]
     assert steps[1][0] == "0.101 s  a"
+
+
+def test_the_time_of_the_test_begins_with_the_first_write():
+    nodes = Transcript(seconds=20)
+    nodes.wait(19)
+    nodes.finish(nodes.arrive("a", "append")[0], "first\n")
+    nodes.wait(2, messages=1, changed_at=nodes.now)
+    _, actions = nodes.arrive("b", "append")
+    assert not nodes.test.is_over
+    assert [action[:2] for action in actions if isinstance(action, BeginDelay)] == [("write", "b")]

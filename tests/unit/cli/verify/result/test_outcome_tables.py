@@ -28,7 +28,7 @@ from tests.support.verify_builders import add_result
 from votesync_cli.chaos.shortage import find_missing_load
 from votesync_cli.operations.run_outcome import PAUSE_REASONS
 from votesync_cli.result import FileContent, Table
-from votesync_cli.verify.finding import Code, Step, on_writers
+from votesync_cli.verify.finding import Code, Step, on_messages, on_writers
 from votesync_cli.verify.next_step import format_next_step
 from votesync_cli.verify.result.judge import judge_run
 from votesync_cli.verify.result.run_facts import IdleNode, RunState, summarize_file
@@ -124,7 +124,7 @@ RUNS = {
     ),
     "a client sends for ever": (make_report(), RUNNING, "INCONCLUSIVE still-running", "client1 is still running."),
     "a round is being written": (make_report(PASSED, UNENDED), RUNNING, "INCONCLUSIVE still-running", "client1 is still"),
-    "a hang before the first write": (make_report(**EMPTY), STALLED, "FAIL hang", f"{HANG}, and the file is empty"),
+    "the first write is late": (make_report(**EMPTY), STALLED, "INCONCLUSIVE possible-hang", "20s, and the file is empty"),
     "a hang within a round": (make_report(PASSED, UNENDED), STALLED, "FAIL hang", f"{HANG}, and the file ends within a round."),
     "the clients may be done": (make_report(), STALLED, "INCONCLUSIVE done-or-hangs", "wrote 4 messages, and then stopped"),
     "a hang after a lost message": (make_report(findings=GAP), STALLED, "INCONCLUSIVE possible-loss", "may be missing"),
@@ -141,6 +141,28 @@ def test_the_result_of_a_calm_run_says_why(report, state, result, words):
     found, sentence = decide(report, state)
     assert found == result
     assert words in sentence
+
+
+UP = FINISHED._replace(has_running_nodes=True)
+TWICE = (on_messages(Code.POSSIBLE_LOSS, "a message is in the file twice", is_repetition=True),)
+
+
+@pytest.mark.parametrize(
+    ("report", "state", "expected", "result"),
+    [
+        pytest.param(make_report(PASSED, NUMBERED), UP, 0, "INCONCLUSIVE done-or-hangs", id="the nodes stay up"),
+        pytest.param(make_report(PASSED, NUMBERED), UP, 4, "PASS passed", id="and the user names the number"),
+        pytest.param(make_report(PASSED, NO_LOSS), UP, 0, "PASS passed", id="or the clients keep histories"),
+        pytest.param(make_report(PASSED, NUMBERED), FINISHED, 0, "PASS passed", id="the nodes have exited too"),
+        pytest.param(make_report(PASSED, NUMBERED), UP, 8, "FAIL missing-messages", id="half of the messages are missing"),
+        pytest.param(make_report(**EMPTY), UP, 8, "INCONCLUSIVE possible-hang", id="the nodes may begin late"),
+        pytest.param(make_report(**EMPTY), FINISHED, 8, "FAIL missing-messages", id="they have exited without a write"),
+        pytest.param(make_report(findings=TWICE), UP, 3, "FAIL broken-rule", id="a repetition is one message too many"),
+        pytest.param(make_report(findings=TWICE), UP, 4, "INCONCLUSIVE possible-loss", id="it may have been sent twice"),
+    ],
+)
+def test_clients_that_have_finished_do_not_show_that_their_messages_were_written(report, state, expected, result):
+    assert decide(report, state, expected_messages=expected)[0] == result
 
 
 OWN_FILE = make_report(UNCHECKED, blocks=0, rounds=0, sessions=0, whole_lines=24, malformed="own")
@@ -176,6 +198,15 @@ def test_nodes_that_stay_up_pass_with_the_number_of_their_lines_or_turns(lines, 
     found, sentence = decide(report, SERVERS, expected_messages=expected, **{"last_test": TESTED} | facts)
     assert found == result
     assert not result.startswith("FAIL") or f"and {expected} were expected" in sentence
+
+
+def test_a_count_of_lines_passes_without_a_claim_about_each_message():
+    conclusion = conclude(OWN_FILE, SERVERS, expected_messages=24, last_test=TESTED)
+    assert conclusion.result == "PASS"
+    assert conclusion.answers[1][1:] == (
+        "not tested",
+        "the nodes wrote 24 lines, as expected, but only their number was checked",
+    )
 
 
 @pytest.mark.parametrize("lines", [1, 99])

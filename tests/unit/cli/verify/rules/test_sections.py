@@ -134,15 +134,15 @@ def test_fewer_sections_than_messages_do_not_pass(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("outputs", "reason"),
+    ("outputs", "reason", "code"),
     [
-        (["ENTER\nLEAVE\n"] * 2, "ENTER and LEAVE have no Unix time"),
-        ([print_sections(IN_TURN[0] + IN_TURN[1]), ""], "only one node at all printed ENTER"),
-        ([print_sections([(0, 0), (2, 2)]), print_sections([(1, 1), (3, 3)])], "ENTER and LEAVE have the same time"),
+        (["ENTER\nLEAVE\n"] * 2, "ENTER and LEAVE have no Unix time", 0),
+        ([print_sections(IN_TURN[0] + IN_TURN[1]), ""], "only one node at all printed ENTER", 0),
+        ([print_sections([(0, 0), (2, 2)]), print_sections([(1, 1), (3, 3)])], "ENTER and LEAVE have the same time", 3),
     ],
 )
-def test_sections_that_cannot_overlap_prove_nothing(tmp_path, outputs, reason):
-    row, text = verify(tmp_path, outputs)
+def test_sections_that_cannot_overlap_prove_nothing(tmp_path, outputs, reason, code):
+    row, text = verify(tmp_path, outputs, code=code)
     assert (row["status"], row["coverage"]["checked"]) == ("NOT CHECKED", 0)
     assert f"The ENTER and LEAVE lines were not checked: {reason}" in text
 
@@ -232,7 +232,7 @@ def print_named(name, sections):
     ],
 )
 def test_an_ambiguous_line_is_quoted_and_nothing_is_claimed(tmp_path, outputs, quoted):
-    row, text = verify(tmp_path, outputs)
+    row, text = verify(tmp_path, outputs, code=3)
     assert row["status"] == "NOT CHECKED"
     assert f"The ENTER and LEAVE lines were not checked: {quoted}" in text
     assert "No two nodes" not in text
