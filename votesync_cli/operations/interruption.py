@@ -35,7 +35,8 @@ def report_interruption(global_options: GlobalOptions) -> None:
 def _count_active_services(global_options: GlobalOptions) -> list[str]:
     """Return texts such as "3 nodes", as far as that is known. A swarm is not asked, since ssh may want a passphrase."""
     roles = []
-    with suppress_and_log(VotesyncError, OSError), redirect_progress(lambda _: None):  # the command has printed these notes
+    # The command has printed the notes. A package that Ctrl-C has left half imported cannot be imported again.
+    with suppress_and_log(VotesyncError, OSError, ImportError, AttributeError), redirect_progress(lambda _: None):
         project = read_project(global_options)
         name = selection.recorded_engine(project)
         if name is not None and name not in selection.REMOTE_ENGINES:

@@ -74,3 +74,22 @@ def test_a_simple_value_is_what_typer_would_make_of_it(name, tmp_path):
                 given = [text] if param.multiple or param.nargs == -1 else text
                 if (value := convert_simply(given, *declared[param.name])) is not None:
                     assert value == param.process_value(typer.Context(command), given), (param.name, text)
+
+
+INTERRUPT_IMPORT = """
+import signal, sys
+class Finder:
+    def find_spec(self, name, *_):
+        if name == "yaml.loader":
+            sys.meta_path.remove(self)
+            signal.raise_signal(signal.SIGINT)
+sys.meta_path.insert(0, Finder())
+from votesync_cli.__main__ import main
+main()
+"""
+
+
+def test_ctrl_c_within_the_import_of_a_package_ends_a_command_quietly(tmp_path):
+    votesync(tmp_path, "generate", "--nodes", "1")
+    done = python("-c", INTERRUPT_IMPORT, "status", cwd=tmp_path, code=130)
+    assert done.stderr == "Interrupted. To see what is still running, run `votesync ps`.\n"
