@@ -187,7 +187,8 @@ class Sequence:
             is_recorded = self.lost_runs.isdisjoint(message.run for message in self.messages)
             said = self.cli("verify", "--engine", self.engine, code=None)
             assert re.findall("FAIL|probably not", said) == []
-            assert "PASS: " in said or self.is_idle or not (is_recorded and self.state == "running")
+            lacks_only_count = "INCONCLUSIVE: the clients have finished, but the nodes may hang" in said
+            assert "PASS: " in said or lacks_only_count or self.is_idle or not (is_recorded and self.state == "running")
         else:
             said = self.cli("verify", "--engine", self.engine, code=3 if self.state == "stopped" else 0)
         if self.is_idle is False or (self.is_idle and self.run):

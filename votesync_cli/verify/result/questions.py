@@ -11,7 +11,7 @@ from votesync_cli.verify.finding import Code, Finding, Findings, Question, on_fo
 from votesync_cli.verify.readers.quoting import join_names
 from votesync_cli.verify.result.message_count import check_count, count_added, describe_shortfall, has_all_messages
 from votesync_cli.verify.result.run_facts import FileFacts, IdleNode, RunFacts
-from votesync_cli.verify.result.stored_facts import ChaosFacts
+from votesync_cli.verify.result.stored_facts import STILL_WRITING, ChaosFacts
 from votesync_cli.verify.wording import count_unanswered, make_clause
 
 _ONE_PERMISSION = "by what the nodes printed, only one had the permission at a time"
@@ -55,7 +55,8 @@ def _describe_end(facts: RunFacts) -> Finding:
     if have_clients_finished and _may_have_given_up(facts):
         text = f"{plural(len(state.finished_clients), 'client')} finished, but may have given up on nodes that hang"
         return on_run(Code.DONE_OR_HANGS, text, advice="Check what the nodes printed last.")
-    if have_clients_finished and state.has_running_nodes and not is_known_to_be_whole(facts):
+    was_writing = chaos and chaos.ending in STILL_WRITING  # when the test stopped its clients
+    if have_clients_finished and state.has_running_nodes and not (was_writing or is_known_to_be_whole(facts)):
         text = f"the clients have finished, but the nodes may hang after {count_added(facts).words}"
         return on_run(Code.DONE_OR_HANGS, text)
     if chaos and chaos.tested:

@@ -21,6 +21,7 @@ from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project.node_kinds import HAND_WRITTEN
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, Interrupted
+from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.verdicts import read_verdict
 from votesync_cli.global_options import GlobalOptions
@@ -165,14 +166,15 @@ def test_an_unexpected_node_exit_is_recorded_and_a_finished_client_is_restarted(
 
 
 @pytest.mark.parametrize("kind", ["kill", "stop"])
-@pytest.mark.parametrize(("exit_code", "is_crash"), [(1, True), (0, False), (137, False)])
-def test_a_fault_that_starts_a_node_again_hides_no_earlier_exit(project, kind, exit_code, is_crash):
+@pytest.mark.parametrize(("exit_code", "stored"), [(1, [1]), (0, []), (137, [137])])
+def test_a_fault_that_starts_a_node_again_hides_no_earlier_exit(project, kind, exit_code, stored):
     chaos, engine = run(project, step(1, "pause", "one"), step(2, kind, "all", 0.01))
     engine.pause = lambda *_: engine._call("exit", "cluster_sync_1", "exited", exit_code)
     chaos.execute()
     assert all_run(engine)
     assert list(chaos.unexpected_exits) == ["cluster_sync_1"]
-    assert chaos.crashes == (chaos.unexpected_exits if is_crash else {})
+    failures = find_project_evidence(project, engine).read_verdict().read_facts().failures
+    assert [failure.state["exit_code"] for failure in failures] == stored
 
 
 @pytest.mark.parametrize("kind", ["kill", "stop"])

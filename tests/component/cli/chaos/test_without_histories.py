@@ -159,7 +159,8 @@ def test_a_finished_service_without_a_name_in_the_file_passes_only_with_the_coun
     solution.exits = dict.fromkeys(names, 0)
     monkeypatch.setattr("votesync_cli.chaos.run.STALL_SECONDS", 0)
     result = solution.judge("--drain", "24h", code=3)
-    assert f"the file has only {len(names) - 1} name" in result["sentence"]
+    assert result["reason"] == "done-or-hangs"
+    assert f"the file has only {len(names) - 1} name" in result["answers"][1]["evidence"]
     assert result["next_step"].endswith(f"\n  votesync verify --messages {count}")
     assert f"{len(names)} clients finished, but the file has" in solution.verify(code=3)["sentence"]
     assert solution.verify("--messages", str(count), code=0)["reason"] == "passed"
@@ -302,7 +303,7 @@ def test_a_download_that_has_delayed_the_slow_test_is_named_with_its_remedy(solu
     solution.project.output.write_bytes(TEN_MESSAGES)
     solution.stop(solution.project, "client0")
     solution.run_lease_holder = LocalEngine().run_lease_holder
-    solution.containers = SimpleNamespace(has_image=lambda _: False, run_tracer=refuse_tracer)
+    solution.containers = SimpleNamespace(has_image=lambda _: False, check_helper_image=id, run_tracer=refuse_tracer)
     verdict = solution.judge("--kinds", "slow", "--for", "0.1s", code=3)
     assert verdict["reason"] == "too-little-load"
     assert "The test had to wait for the download of an image. Add --fresh" in verdict["next_step"]

@@ -54,7 +54,7 @@ def directories(tmp_path_factory):
 @pytest.mark.parametrize("command", COMMANDS)
 def test_a_directory_with_another_cluster_is_refused(swarm, directories, name, command):
     """The name is not enough: a command that changes, saves or gives access to a cluster needs that cluster's directory."""
-    error = votesync(directories / name, *command.split(), *ON_SWARM, code=1).stderr
+    error = votesync(directories / name, *command.split(), *ON_SWARM, code=3 if command == "chaos" else 1).stderr
     assert "The swarm has another cluster named lab" in error
     assert swarm.calls == []
 

@@ -36,6 +36,7 @@ TITLED_ROUNDS = LEADING_SEPARATORS.replace(b"#" * 56, b"--- rodada ---").replace
 MIXED = re.sub(rb"(Mensagem.*\n)(Container.*\n)", rb"\2\1", GOOD, count=1)
 OVERWRITTEN = file_of(ROUNDS[:2]) + blocks(ROUNDS[2][0]) + b"ssage: 3\n" + b"#" * 56 + b"\n"
 RUNNING = {"client1": {"state": "running", "exit_code": None}}
+EXITED = {name: {"state": "exited", "exit_code": 0} for name in ("node0", "node1")}
 CRASHED = {"node1": {"state": "exited", "exit_code": 1}}
 
 
@@ -75,6 +76,12 @@ def read_totals(lab, code=0):
     return json.loads(done.stdout.splitlines()[-1])
 
 
+def write_all(lab, content):
+    """Write the file, and name the number of its messages, which the run keeps."""
+    lab.project.output.write_bytes(content)
+    lab.run("verify", "--messages", str(content.count(b"Mensagem")))
+
+
 def set_up_run(lab, content, states, seconds_since_write=100):
     if content is not None:
         lab.project.output.write_bytes(content)
@@ -84,11 +91,12 @@ def set_up_run(lab, content, states, seconds_since_write=100):
 
 
 RUNS = {
-    "a correct solution": (GOOD, {}, 0, "passed", "6 messages, 3 from each of 2 clients, without a gap"),
-    "the clients always send 1": (re.sub(rb": \d\n", b": 1\n", GOOD), {}, 3, "no-evidence", "not consecutive"),
-    "a lock writes each message alone": (WITHOUT_VOTING, {}, 0, "passed", "That is normal for a lock"),
-    "all clients send one time": (file_of([[(0, "0", 7, "1"), (1, "1", 7, "1")]]), {}, 3, "no-evidence", "the same time"),
-    "the messages are translated": (GOOD.replace(b"time:", b"tempo"), {}, 3, "no-evidence", "no message has the form"),
+    "a correct solution": (GOOD, EXITED, 0, "passed", "6 messages, 3 from each of 2 clients, without a gap"),
+    "its nodes stay up": (GOOD, {}, 3, "done-or-hangs", "votesync verify --messages 6"),
+    "the clients always send 1": (re.sub(rb": \d\n", b": 1\n", GOOD), EXITED, 3, "no-evidence", "not consecutive"),
+    "a lock writes each message alone": (WITHOUT_VOTING, EXITED, 0, "passed", "That is normal for a lock"),
+    "all clients send one time": (file_of([[(0, "0", 7, "1"), (1, "1", 7, "1")]]), EXITED, 3, "no-evidence", "the same time"),
+    "the messages are translated": (GOOD.replace(b"time:", b"tempo"), EXITED, 3, "no-evidence", "no message has the form"),
     "a client never exits": (GOOD, RUNNING, 3, "done-or-hangs", "votesync verify --messages 6"),
     "a deadlock within a round": (blocks(ROUNDS[0][0]), RUNNING, 1, "hang", "ends within a round"),
     "a node has crashed": (GOOD, CRASHED, 1, "crash", "node1 crashed"),
@@ -109,7 +117,7 @@ RUNS = {
     "separators begin the rounds": (LEADING_SEPARATORS, RUNNING, 1, "other-format", "a separator without a message before it"),
     "the last message is overwritten": (OVERWRITTEN, {}, 1, "other-format", "may have overwritten"),
     "one client's last message is lost": (file_of([*ROUNDS[:2], ROUNDS[2][:1]]), {}, 3, "done-or-hangs", "really sent fewer"),
-    "the first round is lost": (file_of(ROUNDS[1:]), {}, 3, "no-evidence", "earlier ones may be missing"),
+    "the first round is lost": (file_of(ROUNDS[1:]), EXITED, 3, "no-evidence", "earlier ones may be missing"),
     "one node never writes": (file_of([rows[:1] for rows in ROUNDS]), {}, 3, "possible-loss", "messages of only 1"),
 }
 
@@ -201,7 +209,7 @@ def test_a_file_without_separators_fails_only_complete(lab):
 @pytest.mark.parametrize(
     ("states", "code", "reason"),
     [
-        pytest.param(RUNNING, 1, "hang", id="a deadlock at once"),
+        pytest.param(RUNNING, 3, "possible-hang", id="a deadlock at once, or a late start"),
         pytest.param(CRASHED, 1, "crash", id="a crash at once"),
         pytest.param({}, 3, "empty-file", id="a wrong path"),
     ],
@@ -231,21 +239,20 @@ def list_lines(lab, code=0):
 
 
 def test_a_calm_run_without_a_mistake_leads_to_the_test_with_slow_nodes_also_after_down(lab):
-    lab.project.output.write_bytes(GOOD)
+    write_all(lab, GOOD)
     lines = [
         "QUESTION               ANSWER      EVIDENCE",
         "Starts and runs?       yes         2 clients finished",
-        "Every message, once?   yes         6 messages, 3 from each of 2 clients, without",
-        "                                   a gap in their numbers",
+        "Every message, once?   yes         6 messages, 3 from each of 2 clients, as",
+        "                                   expected",
         "One writer at a time?  not tested  two writers show only in the test with slow",
         "                                   nodes",
         "Earliest time first?   yes         3 rounds are sorted by timestamp",
         "Assignment's format?   yes         the file has only messages and separators",
         "",
-        "PASS: 2 clients finished; 6 messages, 3 from each of 2 clients, without a gap in",
-        "their numbers.",
+        "PASS: 2 clients finished; 6 messages, 3 from each of 2 clients, as expected.",
         "The run was calm, so a wrong vote can pass by luck. Test with slow nodes:",
-        "  votesync chaos --kinds slow --fresh",
+        "  votesync chaos --kinds slow --messages 6 --fresh",
     ]
     assert list_lines(lab) == lines
     lab.remove_all()
@@ -253,13 +260,13 @@ def test_a_calm_run_without_a_mistake_leads_to_the_test_with_slow_nodes_also_aft
 
 
 def test_a_run_under_chaos_is_not_called_calm(lab):
-    lab.project.output.write_bytes(GOOD)
+    write_all(lab, GOOD)
     store.write_run(replace(store.current_run(lab.project), chaos=("seed-1",)))
     assert "calm" not in show(lab)
 
 
 def test_a_lock_with_or_without_enter_lines_leads_to_the_test_with_slow_nodes(lab):
-    lab.project.output.write_bytes(WITHOUT_VOTING)
+    write_all(lab, WITHOUT_VOTING)
     assert "Test with slow nodes" in show(lab)
     now = time.time()
     for turn in range(6):
@@ -268,10 +275,12 @@ def test_a_lock_with_or_without_enter_lines_leads_to_the_test_with_slow_nodes(la
 
 
 def test_strict_needs_the_test_with_slow_nodes(lab):
-    lab.project.output.write_bytes(GOOD)
+    write_all(lab, GOOD)
     said = lab.run("verify", "--strict", code=3)
     assert "INCONCLUSIVE: two writers show only in the test with slow nodes" in said
-    assert said.endswith("votesync chaos --kinds slow --fresh Then check again: votesync verify --strict")
+    assert said.endswith(
+        "votesync chaos --kinds slow --messages 6 --fresh Then check again: votesync verify --strict --messages 6"
+    )
 
 
 def test_idle_clients_pass_once_the_number_of_messages_is_known(lab):
@@ -311,7 +320,7 @@ def test_a_hang_after_an_error_shows_the_user_s_frames_instead_of_the_table(lab)
 
 def test_a_client_that_takes_the_time_only_once_is_named(lab):
     start = 1_797_553_545_000_000
-    lab.project.output.write_bytes(file_of([[(0, "0", start, str(n)), (1, "1", start + n, str(n))] for n in (1, 2)]))
+    write_all(lab, file_of([[(0, "0", start, str(n)), (1, "1", start + n, str(n))] for n in (1, 2)]))
     assert "All messages of client 0 have the same time. Take a new time for each." in show(lab)
 
 
@@ -367,7 +376,7 @@ def test_after_an_edit_that_up_refuses_nothing_is_tested(lab):
 
 @pytest.mark.parametrize("command", ["up", "up --fresh"])
 def test_a_start_that_is_refused_for_lack_of_room_leaves_the_result_as_it_was(lab, command):
-    lab.project.output.write_bytes(GOOD)
+    write_all(lab, GOOD)
     let_build_raise(lab, NoRoom("There is no room for a copy.", "Free some space."))
     assert "There is no room" in lab.run(*command.split(), code=4)
     assert read_totals(lab, 0)["reason"] == "passed"
@@ -468,7 +477,7 @@ def test_a_first_start_that_ends_without_a_word_is_a_fail(new_lab):
 
 
 def test_an_interrupted_build_is_no_fail(lab):
-    lab.project.output.write_bytes(GOOD)
+    write_all(lab, GOOD)
     let_build_raise(lab, KeyboardInterrupt())
     lab.run("up", code=130)
     assert read_totals(lab, 0)["reason"] == "passed"
@@ -484,11 +493,12 @@ def test_a_stored_failure_fails_every_later_check_of_the_run(lab):
 def test_a_job_that_ended_before_the_nodes_began_is_no_sender(lab):
     lab.project.output.write_bytes(file_of([[(0, "0", 1, "1"), (1, "0", 2, "2")]]))
     lab.change("client1", ended_at=time.time() - 2000)
+    set_up_run(lab, None, EXITED)
     assert read_totals(lab)["reason"] == "passed"
 
 
 def test_a_rule_that_compared_nothing_is_not_listed_as_passed(lab):
-    lab.project.output.write_bytes(WITHOUT_VOTING)
+    write_all(lab, WITHOUT_VOTING)
     assert "Earliest time first? not tested each round has only one message" in show(lab)
     assert read_totals(lab)["nothing_compared"] == ["order"]
     assert "nothing was compared" in votesync(lab.project.directory, "verify").stdout
@@ -529,7 +539,7 @@ def test_after_a_start_by_compose_the_lines_may_be_older(lab, state):
 
 
 def test_nothing_below_a_failure_says_that_exclusion_was_not_checked(lab):
-    lab.project.output.write_bytes(GOOD)
+    write_all(lab, GOOD)
     lab.printed["node0"] = [f"ENTER {time.time():.6f}", f"LEAVE {time.time():.6f}"]
     assert "The ENTER and LEAVE lines were not checked" in show(lab)
     lab.project.output.write_bytes(UNSORTED)

@@ -133,7 +133,7 @@ def test_the_hang_of_a_recorded_run_says_nothing_about_a_newer_file(lab):
 def test_a_file_need_not_grow_after_the_clients_have_finished(lab):
     write(lab, 1, 2, age=500)
     lab.services["client0"] = replace(lab.services["client0"], state="exited", exit_code=0)
-    assert "not grown" not in lab.run("verify")
+    assert "not grown" not in lab.run("verify", "--messages", "2")
 
 
 @pytest.mark.parametrize(("sections", "is_named"), [(1, False), (2, False), (5, True)])
@@ -259,9 +259,9 @@ def test_a_failure_of_another_rule_does_not_hide_a_gap(lab):
     assert lab.run("verify", code=1).count("lacks 1 message of client 0 (2)") == 1
 
 
-@pytest.mark.parametrize(("command", "code"), [("verify", 1), ("file", 3)])
-def test_send_is_not_advised_for_nodes_with_a_protocol_of_their_own(lab, command, code):
-    said = lab.run(command, code=code)
+@pytest.mark.parametrize("command", ["verify", "file"])
+def test_send_is_not_advised_for_nodes_with_a_protocol_of_their_own(lab, command):
+    said = lab.run(command, code=3)
     assert "votesync send" not in said
     assert "output.txt in the directory that is mounted at /shared" in said
 

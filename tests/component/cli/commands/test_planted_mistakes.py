@@ -147,9 +147,9 @@ def test_a_file_without_a_separator_is_not_called_unsorted_and_nobody_is_told_to
 
 def test_the_invisible_space_is_not_required_also_after_down(lab):
     lab.project.output.write_bytes(rounds(0, 1).replace(" \n", "\n").encode())
-    running = lab.run("verify")
+    running = lab.run("verify", "--messages", "2")
     lab.remove_all()
-    for said in running, lab.run("verify", "--run", "latest"):
+    for said in running, lab.run("verify", "--run", "latest", "--messages", "2"):
         assert "The space" not in said
 
 

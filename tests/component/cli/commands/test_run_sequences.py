@@ -88,7 +88,7 @@ def test_the_suggested_command_tests_the_new_code(sequence):
     command = sequence.cli("verify", code=3).partition("To test the current code, run `votesync ")[2].partition("`")[0]
     assert command == "up --fresh"
     sequence.cli(*command.split(), "--no-wait")
-    said = sequence.cli("verify")
+    said = sequence.cli("verify", "--messages", "3")
     assert "PASS: " in said
     assert "none of the file" not in said
     assert "up --fresh" not in said
@@ -211,7 +211,7 @@ def test_verify_says_where_the_old_file_is_while_the_new_one_is_empty(sequence):
     path = sequence.cli("verify", code=3).partition("The old file is in ")[2].split()[0].removesuffix(".")
     assert (sequence.directory / path).read_bytes() == old
     sequence.cli("start", "clients")
-    assert "old file" not in sequence.cli("verify")
+    assert "old file" not in sequence.cli("verify", "--messages", "3")
 
 
 def test_verify_names_no_run_of_which_nothing_is_left(sequence, engine):
@@ -221,4 +221,4 @@ def test_verify_names_no_run_of_which_nothing_is_left(sequence, engine):
     engine.printed["node0"].append(LogLine("node0", event, time.time()))
     assert "Logs of earlier rounds" in sequence.cli("verify", code=3)
     sequence.file.write_bytes(file_of(good_rounds(3, sessions=2)))
-    assert "earlier rounds" not in sequence.cli("verify")
+    assert "earlier rounds" not in sequence.cli("verify", code=3)

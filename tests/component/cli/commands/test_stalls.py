@@ -102,7 +102,7 @@ def test_the_counters_of_a_shared_network_are_left_out(lab, scope, sidecars):
     let_node1_fail(lab, scope)
     lab.containers = MemoryContainers(lab)
     lab.containers.list_sidecars = lambda *_: sidecars
-    said = lab.run("verify", code=1)
+    said = lab.run("verify", code=3)
     assert "SERVICE STATE LAST LINE" in said
     assert "failing" not in said
 
@@ -155,7 +155,7 @@ def test_the_path_is_not_suspected_while_the_clients_wait(lab, sent):
     lab.read_open_ports = lambda *_: OpenPorts(
         sockets, 0, False, "container", counters=NetworkCounters(1, 0, 1, 0, next(segments))
     )
-    said = lab.run("verify", code=1)
+    said = lab.run("verify", code=3)
     assert ("mounted at /shared" in said) == bool(sent)
 
 
@@ -173,7 +173,7 @@ def test_the_failures_of_a_health_check_are_neither_blamed_nor_denied(lab):
     lab.read_open_ports = lambda *_: OpenPorts(frozenset(), 0, False, "container", counters=next(counters))
     for name in lab.services:
         lab.change(name, health="healthy")
-    said = lab.run("verify", code=1)
+    said = lab.run("verify", code=3)
     assert "Health checks count too." in said
     assert "failing" not in said
 

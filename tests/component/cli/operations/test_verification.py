@@ -301,7 +301,7 @@ def test_the_journals_explain_a_lost_file_but_restore_only_the_project_s_own(tmp
 # --- the services ---
 
 SERVICES = {
-    "the client has finished": ([node_state(0), FINISHED], "The clients have finished", "1 client finished"),
+    "the client has finished": ([node_state(0), FINISHED], "The clients have finished", "the clients have finished"),
     "one client goes on": ([node_state(0), FINISHED, client_state(1)], "The nodes are still running", "client_2 is still"),
     "a node has crashed": ([FINISHED, CRASHED, node_state(1)], "A node has ended", ": cluster_sync_1 crashed."),
     "a node has crashed, and its demo client has given up": (

@@ -382,7 +382,7 @@ def test_a_fresh_test_whose_start_fails_advises_the_same_command(tmp_path):
     assert "run `votesync chaos --kinds slow --seed 1 --fresh --engine local` again" in said
 
 
-@pytest.mark.parametrize(("option", "code"), [("--dry-run", 0), ("--nodes=3", 2), ("--kinds=partition", 1)])
+@pytest.mark.parametrize(("option", "code"), [("--dry-run", 0), ("--nodes=3", 2), ("--kinds=partition", 3)])
 def test_a_fresh_test_that_does_not_run_leaves_the_file_in_place(tmp_path, option, code):
     write_project(tmp_path, "lock")
     (tmp_path / "shared_data").mkdir()

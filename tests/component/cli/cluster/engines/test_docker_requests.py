@@ -3,11 +3,9 @@
 import base64
 import contextlib
 import hashlib
-import io
 import json
 import os
 import sys
-import tarfile
 from dataclasses import replace
 from pathlib import PureWindowsPath
 
@@ -101,19 +99,35 @@ def install_docker(directory, build="", *, has_buildx=False):
     return directory / "builds"
 
 
-def test_votesyncs_own_image_needs_no_docker_command_and_its_files_are_roots(fake, tmp_path, monkeypatch):
-    monkeypatch.setenv("PATH", "")
-    with connected(tmp_path, {}) as api:
-        ensure_images(api, project_with_base(fake, tmp_path))
-    with tarfile.open(fileobj=io.BytesIO(fake.sent["/build"]["body"])) as archive:
-        assert {member.uid for member in archive} == {0}
-        assert "node_runtime/daemon.py" in archive.getnames()
-
-
 def test_a_users_dockerfile_needs_the_docker_command(fake, tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", "")
     with connected(tmp_path, {}) as api, pytest.raises(EnvironmentFault, match="The docker command is needed"):
         ensure_images(api, project_with(tmp_path, "build: ."))
+
+
+def request_own_build(fake, directory, config):
+    """Return the request for the container that builds votesync's image, which the engine refuses."""
+    bodies = []
+
+    def refuse(exchange):
+        bodies.append(json.loads(exchange.body))
+        exchange.fail(500, "it broke")
+
+    fake.on("POST", "/containers/create", refuse)
+    with pytest.raises(EnvironmentFault, match="could not build the image: it broke"), connected(directory, config) as api:
+        ensure_images(api, project_with_base(fake, directory))
+    return bodies[0]
+
+
+def test_votesyncs_own_image_needs_no_docker_command_and_no_network(fake, tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", "")
+    request = request_own_build(fake, tmp_path, {})
+    assert (request["User"], request["HostConfig"]["NetworkMode"]) == ("0:0", "none")
+
+
+def test_no_proxy_of_the_docker_configuration_gets_into_the_image(fake, tmp_path):
+    request = request_own_build(fake, tmp_path, {"proxies": {"default": {"httpProxy": "http://ada:secret@proxy"}}})
+    assert [variable for variable in request["Env"] if "secret" in variable] == []
 
 
 @pytest.mark.parametrize(
@@ -186,10 +200,7 @@ def test_only_an_image_from_which_the_labels_may_be_inherited_is_inspected(fake,
 
 @pytest.mark.parametrize("config", [{"credsStore": "missing"}, {"credHelpers": {"gcr.io": "expired"}}], ids=str)
 def test_the_node_image_is_built_without_asking_a_credential_helper(fake, tmp_path, config, progress):
-    project = project_with_base(fake, tmp_path)
-    with connected(tmp_path, config) as api:
-        ensure_images(api, project)
-    assert "networkmode=none" in fake.sent["/build"]["query"]
+    request_own_build(fake, tmp_path, config)
     assert not (tmp_path / "asked").exists()
     assert not [line for line in progress if "credential" in line]
 
@@ -272,7 +283,6 @@ def stream_events(*events):
     return lambda exchange: exchange.stream([json.dumps(event).encode() + b"\r\n" for event in events])
 
 
-@pytest.mark.parametrize("path", ["/build", "/images/create"])
 @pytest.mark.parametrize(
     ("answer", "message"),
     [
@@ -280,10 +290,10 @@ def stream_events(*events):
         pytest.param(lambda exchange: exchange.stream([b'{"stream": "Ste']), "Unterminated string", id="cut within an event"),
     ],
 )
-def test_an_error_in_a_stream_is_reported(fake, tmp_path, path, answer, message):
-    fake.on("POST", path, answer)
+def test_an_error_in_a_stream_is_reported(fake, tmp_path, answer, message):
+    fake.on("POST", "/images/create", answer)
     with pytest.raises(EnvironmentFault, match=message), connected(tmp_path, {}) as api:
-        ensure_images(api, project_with_base(fake, tmp_path) if path == "/build" else project_with(tmp_path))
+        ensure_images(api, project_with(tmp_path))
 
 
 def test_a_failed_build_shows_the_output_of_its_last_step_as_text(fake, tmp_path, progress):

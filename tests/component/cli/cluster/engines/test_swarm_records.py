@@ -61,6 +61,9 @@ class Swarm:
             return self.objects[f"{kind}s"].pop
         return lambda filters: [item for item in self.objects[kind].values() if self._matches(item["Spec"], filters)]
 
+    def inspect_image(self, name):
+        return None  # the manager has no images
+
     def _matches(self, spec, filters):
         present = {*spec["Labels"], *(f"{name}={value}" for name, value in spec["Labels"].items())}
         return present.issuperset(filters.get("label", ())) and filters.get("name", spec["Name"]) == spec["Name"]
