@@ -80,7 +80,7 @@ SILENT_COMMANDS = (
     ("fault delay 0 5ms", 1, 1),
     ("fault heal", 0, 1),
     ("start all", 0, 1),
-    ("chaos --for 1s --kinds delay", 1, 2),
+    ("chaos --for 1s --kinds delay", 3, 2),
     ("replace 0", 2, 2),
     ("backup", 2, 2),
     ("restore node.py", 1, 1),

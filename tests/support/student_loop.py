@@ -13,7 +13,7 @@ def check_short_loop(workspace):
     """Repeat the first, finished run of three correct nodes and three clients, and return what stays on the screen."""
     old_file = workspace.output.read_bytes()
     started = show_on_terminal(workspace, "up", "--fresh") + show_on_terminal(workspace, "wait")
-    lines = started + show_on_terminal(workspace, "verify")
+    lines = started + show_on_terminal(workspace, "verify", "--messages", str(old_file.count(b"Mensagem")))
     screen = "\n".join(lines)
     print(screen)
     assert "3 of 3 clients finished" in screen

@@ -61,7 +61,7 @@ def _marker_options(item: pytest.Item) -> dict[str, Any]:
 
 
 @pytest.fixture
-def votesync(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[votesync_cli.Cluster]:
+def votesync(request: pytest.FixtureRequest, tmp_path: Path) -> "Iterator[Cluster]":  # noqa: UP037 - pytest would evaluate it
     """Yield a fresh, running cluster, which is removed after the test. `@pytest.mark.votesync(nodes=3)` sets its options.
 
     pytest supplies the fixtures `request` and `tmp_path`. The directory of the cluster is below `tmp_path`.

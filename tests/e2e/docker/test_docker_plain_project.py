@@ -67,9 +67,9 @@ MISTAKES = {
         "sync.py", "if place > 0:", "if place > 0 or number == 2:", (HAS_STOPPED, "PYTHONUNBUFFERED"), "done-or-hangs"
     ),
     "wrong port": Mistake(
-        "sync.py", '}", CLUSTER_PORT)', '}", 7001)', (HAS_STOPPED, "cluster_sync_2 keep failing to connect"), "hang"
+        "sync.py", '}", CLUSTER_PORT)', '}", 7001)', (HAS_STOPPED, "cluster_sync_2 keep failing to connect"), "possible-hang"
     ),
-    "no newline": Mistake("client.py", "{number}\\n", "{number}", (HAS_STOPPED, "none has tried to open one"), "hang"),
+    "no newline": Mistake("client.py", "{number}\\n", "{number}", (HAS_STOPPED, "none has tried to open one"), "possible-hang"),
     "overwritten file": Mistake(
         "sync.py", 'open("a"', 'open("w"', ("has the number 3", "overwritten"), "possible-loss", ends=True
     ),

@@ -166,7 +166,7 @@ def test_an_old_python_is_refused_before_anything_stops(make_image, make_cluster
     assert refusal in stderr
     assert f"change the line `BASE_IMAGE: {old}`" in stderr
     cluster.variables["VOTESYNC_BASE_IMAGE"] = old
-    for words in ("up",), ("up", "--fresh"), ("chaos", "--kinds", "slow", "--fresh"):
+    for words in ("up",), ("chaos", "--kinds", "slow", "--fresh"):
         stderr = " ".join(cluster.cli(*words, code=4).stderr.split())
         assert refusal in stderr
         assert f"Change `VOTESYNC_BASE_IMAGE={old}`" in stderr

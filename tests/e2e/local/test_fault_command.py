@@ -164,7 +164,7 @@ def test_without_fault_injection_fault_and_chaos_fail_without_effect(make_cluste
     refused = cluster.cli("fault", "drop", "0", "10%", code=1)
     assert "Fault injection is off" in refused.stderr
     assert "up --faults" in refused.stderr
-    assert "Fault injection is off" in cluster.cli("chaos", "--for", "2s", code=1).stderr
+    assert "Fault injection is off" in cluster.cli("chaos", "--for", "2s", code=3).stderr
     assert cluster.cli("fault", "list").stdout == "No active faults.\n"
 
 
