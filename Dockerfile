@@ -14,8 +14,8 @@ RUN python -c 'import sys; sys.exit(sys.version_info < (3, 15) or sys.prefix == 
       $python -c 'import sys; sys.exit(sys.version_info < (3, 15))' 2>/dev/null && \
         mkdir -p bin && ln -s "$($python -c 'import sys; print(sys.executable)')" bin/python && break; \
     done || { echo "votesync: the base image has no Python 3.15 or newer" >&2; exit 78; }; hash -r; \
-    PYTHONDONTWRITEBYTECODE= python -c 'import argparse, asyncio, concurrent.futures.thread, ctypes, \
-      encodings.ascii, encodings.idna, hmac, json, pathlib, secrets, tempfile, urllib.parse, uuid'
+    PYTHONDONTWRITEBYTECODE= python -c 'import argparse, asyncio, concurrent.futures.thread, copy, ctypes, \
+      encodings.ascii, encodings.idna, glob, hashlib, hmac, json, pathlib, secrets, tempfile, typing, urllib.parse, uuid'
 COPY Dockerfile .
 COPY node_runtime node_runtime
 RUN chmod -R a+rX . && python -m compileall -q -f -j0 --invalidation-mode unchecked-hash node_runtime && \

@@ -157,10 +157,10 @@ def describe_image(image):
 def test_votesync_builds_the_same_image_as_its_dockerfile(project, base_image, tmp_path):
     (tmp_path / "base").mkdir()
     (tmp_path / "base" / "Dockerfile").write_text(f"FROM {base_image}\n{ODD_BASE}", "utf-8")
-    docker("build", "--quiet", "--load", "--tag", "odd", str(tmp_path / "base"))
+    docker("build", "--quiet", "--tag", "odd", str(tmp_path / "base"))
     project.cli(*UP, "--nodes", "1", "--clients", "0", "--base-image", "odd")
     context = str(project.directory / ".votesync" / "image")
-    docker("build", "--quiet", "--load", "--network", "none", "--tag", "by-hand", "--build-arg", "BASE_IMAGE=odd", context)
+    docker("build", "--quiet", "--network", "none", "--tag", "by-hand", "--build-arg", "BASE_IMAGE=odd", context)
     ours = describe_image(project.project.image)
     assert ours == describe_image("by-hand")
     assert "PYTHONPATH=/opt/votesync:/more" in ours["variables"]
