@@ -1,11 +1,12 @@
 """What `verify` says about its rules, derived from their declarations so that a new rule changes no test."""
 
+import re
+
 from votesync_cli.verify.promises import RULES
-from votesync_cli.verify.verdict import MAX_NAMED_RULES
 
 LISTED_RULES = [name for name, rule in RULES.items() if rule.is_always_listed]
 BUILT_IN_RULES = [name for name in LISTED_RULES if RULES[name].needs_of_custom_nodes]
-PASSES_ALL = f"passes {len(LISTED_RULES)} rules"
+PASSES_ALL = f" {len(LISTED_RULES)} rules hold"
 
 
 def rules_needing(*evidence):
@@ -15,15 +16,14 @@ def rules_needing(*evidence):
 
 def passes_all_but(*rules):
     """Return the words for a file that passes all rules except these."""
-    return f"passes {len(LISTED_RULES) - len(rules)} of {len(LISTED_RULES)} rules"
-
-
-def name_unchecked(rules):
-    """Return the words for rules that lack all of their evidence."""
-    return f"{len(rules)} were not checked" if len(rules) > MAX_NAMED_RULES else f"not checked: {', '.join(rules)}"
+    return f"; {len(LISTED_RULES) - len(rules)} rules hold"
 
 
 def passes_without(*evidence):
-    """Return the words for a correct file that was checked without this evidence."""
-    rules = rules_needing(*evidence)
-    return f"{passes_all_but(*rules)}; {name_unchecked(rules)}"
+    """Return the words for a correct file outside a project that was checked without this evidence."""
+    return f"{passes_all_but(*rules_needing(*evidence))}, but only the text"
+
+
+def list_failed_rules(said):
+    """Return the rules that fail in the table which `verify` has printed."""
+    return re.findall(r"(?m)^(?:rule )?([a-z-]+):? +FAIL\b", said)

@@ -35,7 +35,7 @@ def make_facts(report, state, chaos=None, **facts):
     """Return the facts of a check of the user's nodes. With `chaos`, that check is the end of this test."""
     report = replace(report, client_names=tuple("abc")[: len(report.message_counts)])
     if state.has_crash:
-        facts.setdefault("service_findings", [on_run(Code.CRASH, "node1 crashed")])
+        facts.setdefault("service_findings", [(on_run(Code.CRASH, "node1 crashed"), chaos)])
     if chaos:
         facts = {"tests": [chaos], "last_test": chaos, "chaos": chaos, "is_test": True, "turns": chaos.turns} | facts
     return RunFacts(summarize_file(report), state._replace(unanswered=report.unanswered), **facts)

@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.docker.docker_cluster import wipe
-from tests.support.rules import LISTED_RULES, PASSES_ALL
+from tests.support.rules import PASSES_ALL
 from tests.windows.desktop import ENGINE, desktop
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -155,7 +155,7 @@ def test_an_engine_without_drive_letters_gets_converted_paths(base_image, tmp_pa
 @pytest.mark.parametrize(
     ("command", "result"),
     [
-        ("demo vote", f" {len(LISTED_RULES)} rules ("),
+        ("demo vote", PASSES_ALL),
         ("grade --scenario dead-node --seed 1", "A minority of the nodes may fail kept in 1 scenario"),
         (r"compare .\central_lock.py --nodes 3 --messages 5 --scenario one-client", "survives survives"),
     ],

@@ -21,6 +21,7 @@ from votesync_cli.cluster.engines.polling import query_in_parallel, wait_until
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.reading.following import read_file_stamp
+from votesync_cli.evidence.runs.lives import record_change
 from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Leader, LogReader, Start, Timeout
 from votesync_cli.evidence.votelog.recording import clock_offset
 from votesync_cli.evidence.votelog.wording import describe_event
@@ -146,7 +147,9 @@ def wait_for_recovery(
 
 def stop_clients(engine: Engine, project: ComposeProject, grace: float = STOP_GRACE_S) -> list[str]:
     """Stop the clients that run, and return a sentence for each one that cannot be stopped."""
-    _, errors = query_in_parallel(_list_running_clients(engine, project), lambda name: engine.stop(project, name, grace))
+    names = _list_running_clients(engine, project)
+    with record_change(engine, project, engine.observe(project), names):
+        _, errors = query_in_parallel(names, lambda name: engine.stop(project, name, grace))
     still_running = _list_running_clients(engine, project)  # `up` may have removed some meanwhile
     return [f"{name} could not be stopped: {errors[name].message}" for name in still_running if name in errors]
 

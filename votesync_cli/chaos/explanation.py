@@ -98,7 +98,7 @@ def list_test_steps(run: ChaosRun, facts: ChaosFacts, options: str, *, is_fresh:
     text = f"To repeat the same {run.noun}s:"
     if run.project.node_kind.is_built_in:
         report = f"To see what each fault did: {format_command_line('report')}"
-        new_run = ("down", "up") if run.unexpected_exits else ()  # this run remembers the end of a node
+        new_run = ("down", "up") if run.lost_nodes else ()  # this run remembers the end of a node
         steps = dict.fromkeys(again, format_next_step(text, *map(format_command_line, (*new_run, f"chaos {options}"))))
         return steps | dict.fromkeys((Step.FIX, Step.FIND_HANG, Step.REPAIR, Step.TEST_MORE), report)
     if any(run.plan[each.number - 1].kind in ("kill", "stop") for each in run.injected):

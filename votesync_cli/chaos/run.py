@@ -19,7 +19,7 @@ from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import TARGET_ROLES, PlannedFault, fault_requests, schedule_table, select_targets, starts_and_ends
 from votesync_cli.chaos.results import FaultRecord
 from votesync_cli.chaos.shortage import MIN_MESSAGES, Gap, find_missing_load
-from votesync_cli.cluster.deploy.failures import describe_signal, has_ended
+from votesync_cli.cluster.deploy.fates import Entry, Fate, judge_lives
 from votesync_cli.cluster.engines.any_engine import fetch_files
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState
 from votesync_cli.cluster.engines.node_status import query_node_statuses
@@ -31,6 +31,7 @@ from votesync_cli.evidence.reading.file_growth import FileGrowth
 from votesync_cli.evidence.reading.observing import record_facts
 from votesync_cli.evidence.reading.stall import IDLE_SECONDS, STALL_SECONDS
 from votesync_cli.evidence.runs import recorder
+from votesync_cli.evidence.runs.lives import record_ending, record_lives
 from votesync_cli.evidence.votelog.clocks import measure_zero
 from votesync_cli.evidence.votelog.stream import HOLD_BACK_SECONDS
 from votesync_cli.output.advice import format_command
@@ -45,6 +46,7 @@ from votesync_cli.verify.rules.check import Evidence
 
 _CHECK_INTERVAL_S = 3.0  # between two checks for services that have ended
 _POLL_S = 0.1  # between two looks at the effects of the faults
+_LOOP_RESTARTS = 3
 _UNDO_TIMEOUT_S = 10.0  # how long the end of a run keeps trying to restart nodes
 
 
@@ -86,9 +88,8 @@ class ChaosRun:
     """A run that follows its `plan` for so many `seconds`. `outcomes` grows as faults end.
 
     Its steps are `describe_plan`, `record_schedule` around `execute`, `wait_for_round`, `gather_facts` and `list_findings`.
-    `unexpected_exits` has the nodes that exited although this run had not stopped them; the check decides which of them
-    have crashed. `start_errors` has the services that it stopped and the engine could not start again, which is not the
-    cluster's fault.
+    `lost_nodes` are down although this run has not taken them down, and only the check says what that means. `start_errors`
+    has the services that it stopped and the engine could not start again, which is not the cluster's fault.
     """
 
     stop_grace: ClassVar[float] = STOP_GRACE_S
@@ -108,9 +109,9 @@ class ChaosRun:
     has_repeated_clients: bool = False  # it has started clients without histories again, since all had finished before it
     growth: FileGrowth = field(init=False)
     outcomes: list[FaultRecord] = field(default_factory=list)
-    unexpected_exits: dict[str, str] = field(default_factory=dict)
+    lost_nodes: set[str] = field(default_factory=set)
     start_errors: dict[str, str] = field(default_factory=dict)
-    _has_restarts: bool = False  # the `restart` policy has started a node again
+    _started: set[str] = field(default_factory=set)  # the services whose new lives are not recorded yet
     _earlier_entries: int = 0
     _running_clients: set[str] = field(default_factory=set)
     _pids: dict[str, int | None] = field(default_factory=dict)  # by service
@@ -207,9 +208,9 @@ class ChaosRun:
         for _ in poll_for(math.inf, 5 * _POLL_S):
             fetch_files(self.engine, self.project)
             self.print_news()
-            self._check_services()
+            self.check_services()
             quiet_since = max([self.growth.times[-1], *(fault.ended for fault in self.outcomes)])
-            is_over = self.have_clients_ended or self.unexpected_exits or self.read_time() > quiet_since + IDLE_SECONDS
+            is_over = self.have_clients_ended or self.lost_nodes or self.read_time() > quiet_since + IDLE_SECONDS
             if is_over or self.growth.entries - self._earlier_entries > self.expected:
                 return
 
@@ -222,8 +223,8 @@ class ChaosRun:
         for _ in poll_for(choose_wait_seconds(limit, quiet_seconds=healed_at - self.growth.times[-1])):
             fetch_files(self.engine, self.project)
             self.growth.measure_size(self.read_time())
-            self._check_services()
-            if self.unexpected_exits:
+            self.check_services()
+            if self.lost_nodes:
                 return "crashed"
             since = self.growth.count_by_client(healed_size, self.growth.sizes[-1])
             senders = self._running_clients.intersection(known_clients or self._running_clients)
@@ -300,10 +301,10 @@ class ChaosRun:
         """Look at the file. On a terminal, print what the faults have done since the last call."""
         self.growth.measure_size(self.read_time())
         if self.news is not None:
-            self.news.update({*self._down, *self.unexpected_exits}, is_last=is_last)
+            self.news.update({*self._down, *self.lost_nodes}, is_last=is_last)
 
     def _inject_all(self) -> None:
-        self._check_services()  # restarting the clients can take seconds, which are no part of the schedule
+        self.check_services()  # restarting the clients can take seconds, which are no part of the schedule
         start = checked_at = time.monotonic()
         self.started_at = self.read_time()
         if self.news is not None:
@@ -313,7 +314,7 @@ class ChaosRun:
                 time.sleep(min(remaining, _POLL_S))
                 self.print_news()
                 if remaining > 0.5 and time.monotonic() - checked_at > _CHECK_INTERVAL_S:
-                    self._check_services()
+                    self.check_services()
                     checked_at = time.monotonic()
             if self.have_clients_ended:
                 break
@@ -322,7 +323,7 @@ class ChaosRun:
             else:
                 self._end(fault)
             self.print_news()  # a run that is behind its schedule never waits
-        self._check_services()
+        self.check_services()
 
     def undo(self) -> None:
         """Heal all links, unpause and restart what this run stopped; report what cannot be undone."""
@@ -336,6 +337,8 @@ class ChaosRun:
                 print_warning(f"{name} is still paused. Run {format_command(f'unpause {name}')}.")
         for number in list(self._active):
             self._record_end(number)
+        with suppress_and_log(VotesyncError):  # the heal reports an engine that does not answer
+            self.check_services(restarts_clients=False)
         try:
             send_to_all_nodes(self.engine, self.project, [{"op": "heal"}])
             self.is_healed = not self._down
@@ -403,10 +406,11 @@ class ChaosRun:
         actions: dict[str, Callable[..., None]] = {"pause": engine.pause, "stop": partial(engine.stop, timeout=5.0)}
         take_down = actions.get(fault.kind, engine.kill)
         names = [service.name for service in targets]
-        if fault.kind in ("kill", "stop"):  # the start that follows would hide an earlier exit, and reset the count of restarts
-            self.note_exits(observed := engine.observe(project))
-            failed = [each for each in observed if each.service in names and (has_ended(each) or each.restarts)]
+        if fault.kind != "pause":  # the start that follows would hide an earlier exit
+            observed = self.check_services(restarts_clients=False)
+            failed = [each for each in observed if each.service in self.lost_nodes or (each.role == "node" and each.restarts)]
             record_facts(engine, project, failed, is_partial=True)
+            record_ending(project, observed, names)
         # Noted first, because a service may be down even if the engine reports an error.
         self._down |= dict.fromkeys(names, "unpause" if fault.kind == "pause" else "start")
         stopped, errors = query_in_parallel(names, partial(take_down, project))
@@ -430,6 +434,7 @@ class ChaosRun:
                 self.engine.unpause(self.project, name)
             else:
                 self.engine.start(self.project, name)
+                self._started.add(name)
         except VotesyncError as error:
             if action != "unpause" or self._may_be_paused(name):
                 if self.start_errors.get(name) != error.message:
@@ -465,49 +470,33 @@ class ChaosRun:
             stream.write(json.dumps(outcome.to_json(), ensure_ascii=False) + "\n")
         chown_to_invoking_user(log)
 
-    def _note_states(self, services: Sequence[ServiceState], *, are_restarted: bool) -> None:
-        """Note the processes of the services, and which have ended for good."""
+    def check_services(self, *, restarts_clients: bool = True) -> Sequence[ServiceState]:
+        """Record and return the services, note which have ended, and start the clients again that this run controls."""
+        observed = self.engine.observe(self.project)
+        # Other services were added by an `up` during the run, and another `up` may remove them.
+        planned = {service.name for service in (*self.project.nodes, *self.project.repeatable_clients)}
+        services = [each for each in observed if each.service in planned]
         self._pids = {name: pid for each in services for name, pid in each.replica_pids or [(each.service, each.pid)]}
         clients = {each.service for each in services if each.role == "client"}
         ended = {each.service for each in services if each.state in EXITED_STATES}
+        is_controlled = self.controls_clients
+        replaced = (clients & ended).difference(self._down) if is_controlled else set()
+        record_lives(self.project, observed, started=self._started, ending=replaced)
+        self._started = set()
         self._running_clients = clients - ended
-        self._has_restarts |= any(each.restarts for each in services if each.role == "node")
-        self.have_nodes_ended = not are_restarted and ended.issuperset(node.name for node in self.project.nodes)
-        self.have_clients_ended = not (are_restarted or self._running_clients) if clients else self.have_nodes_ended
+        self.have_nodes_ended = not is_controlled and ended.issuperset(node.name for node in self.project.nodes)
+        self.have_clients_ended = not (is_controlled or self._running_clients) if clients else self.have_nodes_ended
+        self._note_lost_nodes(services)
+        for name in sorted(replaced) if restarts_clients else ():
+            self._restore(name, "start")
+        return observed
 
-    def _check_services(self) -> None:
-        """Restart clients that have finished or died; record nodes that exited unexpectedly."""
-        # Other services were added by an `up` during the run, and another `up` may remove them.
-        planned = {service.name for service in (*self.project.nodes, *self.project.repeatable_clients)}
-        services = [observed for observed in self.engine.observe(self.project) if observed.service in planned]
-        controls_clients = self.controls_clients
-        self._note_states(services, are_restarted=controls_clients)
-        self.note_exits(services)
-        for client in services if controls_clients else ():
-            if client.role == "client" and client.state in EXITED_STATES and client.service not in self._down:
-                self._restore(client.service, "start")
-
-    def note_exits(self, services: Sequence[ServiceState]) -> None:
-        """Record the nodes that have exited although this run has not taken them down."""
-        kind = self.project.node_kind
-        expected_up = {node.name for node in self.project.nodes}.difference(self._down)
-        for node in services:
-            if node.service not in expected_up or node.state not in EXITED_STATES:
-                continue
-            if node.exit_code == 0 and not self.controls_clients:
-                continue  # a node of the user's may exit after its last round
-            message = f"{node.service} exited"
-            if node.exit_code and (cause := describe_signal(node, is_ours=kind.is_built_in)):
-                message += f": it was {cause}"
-            elif node.exit_code is not None:
-                message += f" with exit code {node.exit_code}"
-            if node.service not in self.unexpected_exits:
-                self.unexpected_exits[node.service] = message
-                self.print_step(f"{message}!")
-
-    def list_missing_nodes(self) -> list[str]:
-        """Return a clause for each node that something else has removed or paused. No program does that to itself."""
-        states = {each.service: each.state for each in self.engine.observe(self.project)}
-        changes = {"absent": "removed", "paused": "paused"}
-        nodes = {node.name: states.get(node.name, "absent") for node in self.project.nodes if node.name not in self._down}
-        return [f"{name} was {changes[state]}, and not by this test" for name, state in nodes.items() if state in changes]
+    def _note_lost_nodes(self, services: Sequence[ServiceState]) -> None:
+        """A node of the user's may finish after its last round. One restart may be part of its start, but a loop is not."""
+        lives = judge_lives((Entry("see", each) for each in services if each.role == "node"), self.project.node_kind)
+        fates = (Fate.RUNNING, Fate.RESTARTED) if self.controls_clients else (Fate.RUNNING, Fate.RESTARTED, Fate.FINISHED)
+        working = {life.service.service for life in lives if life.fate in fates and life.service.restarts < _LOOP_RESTARTS}
+        lost = {node.name for node in self.project.nodes}.difference(working, self._down)
+        for name in sorted(lost - self.lost_nodes):
+            self.print_step(f"{name} is down, although this test has not taken it down!")
+        self.lost_nodes = lost

@@ -3,7 +3,7 @@
 import secrets
 import sys
 from collections.abc import Sequence
-from dataclasses import asdict, replace
+from dataclasses import asdict
 from typing import Annotated
 
 import typer
@@ -26,6 +26,7 @@ from votesync_cli.result import CommandResult, PagePart, Table, plural
 from votesync_cli.verify.decision import decide
 from votesync_cli.verify.finding import Code, Question, on_run
 from votesync_cli.verify.next_step import format_next_step
+from votesync_cli.verify.result.judge import excuse_failure
 from votesync_cli.verify.verdict import Report
 lazy from votesync_cli.views.page import render_page_text
 
@@ -95,8 +96,7 @@ def chaos(
         print_error(error)
         if error.test is None:
             return verify_run(global_options, read_project(global_options))
-        test = replace(error.test, crash_remedy="")  # the rollback has put the old file back
-        finding = test.blame(on_run(Code.CRASH, "a node crashed while the project was started"))
+        finding = excuse_failure(on_run(Code.CRASH, "a node crashed while the project was started"), error.test)
         option = " --fresh" if fresh and not error.test.crash_remedy else ""
         again = format_command_line(f"chaos {settings.format_options()}{option}")
         conclusion = decide([finding], [Question.RUNS], {finding.code.step: format_next_step("Then test again:", again)})

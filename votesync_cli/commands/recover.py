@@ -24,6 +24,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import ORDINARY_STATES, RECOVERABLE_STATES, Intent, ProjectDiagnosis, ProjectState
 from votesync_cli.cluster.project.uploads import are_all_waiting
 from votesync_cli.errors import CheckFailed, EnvironmentFault, UsageError
+from votesync_cli.evidence.runs.lives import record_change
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import draft_compose_file, read_or_draft_project
 from votesync_cli.operations.recovery.histories import count_lost_acks, find_sent_lines
@@ -142,7 +143,9 @@ def _preview(project: ComposeProject, remains: Remains) -> CommandResult:
 
 def _recover(global_options: GlobalOptions, engine: Engine, project: ComposeProject) -> CommandResult:
     require_movable_journals(project)
-    stop_all(engine, project, engine.observe(project))
+    services = engine.observe(project)
+    with record_change(engine, project, services, [each.service for each in services]):
+        stop_all(engine, project, services)
     remains, _ = _read_recoverable(engine, project)  # read again, now that no node changes its journal
     print_progress(f"Writing the journals of {plural(len(project.nodes), 'new node')}")
     plan, salvage = prepare_recovery(engine, project, remains)

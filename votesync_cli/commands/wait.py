@@ -25,6 +25,7 @@ from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.reading.missing_file import describe_rollback
 from votesync_cli.evidence.reading.observing import record_facts
 from votesync_cli.evidence.reading.watching import RunWatch
+from votesync_cli.evidence.runs.lives import record_lives
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.write_obstacle import find_write_obstacle
 from votesync_cli.output.advice import add_project_flags, advise_fresh_start, format_command
@@ -140,6 +141,7 @@ def _count_resent_messages(client: Service) -> int:
 
 def _end_wait(engine: Engine, project: ComposeProject, observed: Sequence[ServiceState], growth: FileGrowth) -> None:
     """Name the nodes that were not tested, and record a file that was only appended to, so that `verify` may count lines."""
+    record_lives(project, observed)
     if untested := describe_untested_nodes(project, observed):
         print_note(untested)
     if project.declared_file and growth.is_appended:

@@ -19,8 +19,7 @@ from votesync_cli.errors import EnvironmentFault
 from votesync_cli.evidence.reading.checking import CheckedRun
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS
 from votesync_cli.evidence.reading.finders import find_project_evidence
-from votesync_cli.evidence.reading.observing import observe_run
-from votesync_cli.evidence.reading.service_findings import is_crash
+from votesync_cli.evidence.reading.service_findings import list_down
 from votesync_cli.evidence.reading.voting import logs_votes
 from votesync_cli.evidence.runs.file_copies import delay_writers
 from votesync_cli.evidence.runs.starts import Start
@@ -118,21 +117,21 @@ def _wait_for_nodes(
             run.engine, run.project, traffic, limit, run.print_news, only_listen=only_listen
         )
         if run.project.node_kind.is_built_in:  # a node of the user's may exit once its client is stopped
-            run.note_exits(run.engine.observe(run.project))
+            run.check_services(restarts_clients=False)
         run.print_news(is_last=True)
         if keeps_nodes:
             run.print_step(f"The clients are stopped, the nodes keep running. {format_command('up')} restarts the clients.")
     show_status_line("")
-    is_node_missing = run.start_errors or run.unexpected_exits  # then the cluster cannot be expected to drain
-    failures = [] if is_node_missing else undrained
-    return "stalled" if undrained and ending != "crashed" else ending, failures
+    if ending == "crashed" or (undrained and (run.start_errors or run.lost_nodes)):  # then the cluster cannot drain
+        return "crashed", []
+    return "stalled" if undrained else ending, undrained
 
 
 def _gather_facts(
     run: ChaosRun, checked: CheckedRun, counts: Counts, ending: Ending, failures: Sequence[str], obstacle: str
 ) -> ChaosFacts:
     """Return what the test has seen. If the clients keep histories, those show whether it had enough load."""
-    report, run_evidence, evidence, unanswered = checked
+    report, run_evidence, evidence, _ = checked
     project = run.project
     file = summarize_file(report)
     seen = run.gather_facts(ending, counts.under_load)
@@ -141,16 +140,10 @@ def _gather_facts(
         unchecked = evaluation.rules_without_evidence(report) if project.node_kind.is_built_in else []
         minimum = 1 if seen.delays_writes else MIN_MESSAGES
         doubts += find_inconclusive_reasons(run.outcomes, counts, len(project.repeatable_clients), unchecked, obstacle, minimum)
-    observed = observe_run(run_evidence, unanswered, run_evidence.read_verdict().read_facts())
-    failed = (each.failure.service for each in observed.failures)
-    crashed = {each.service for each in failed if is_crash(each, project.node_kind)}  # every check finds those
-    if failures and (missing := run.list_missing_nodes()):  # then the cluster cannot be expected to recover
-        doubts += missing
-        failures = ()
-    others = (text for name, text in run.unexpected_exits.items() if name not in crashed)
-    doubts += [f"{text}, although this test had not stopped it" for text in others]
+    if ending == "stalled" and list_down(run_evidence.read_lives(), project.node_kind):
+        seen, failures = replace(seen, ending="crashed"), ()
     findings = (
-        *(seen.blame(on_run(Code.HANG, failure)) for failure in failures),
+        *(on_run(Code.HANG, failure) for failure in failures),
         *(on_run(Code.TOO_LITTLE_LOAD, doubt) for doubt in doubts),
         *run.list_findings(seen, file, evidence),
     )

@@ -35,6 +35,7 @@ from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.reading.observing import record_facts
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.runs.file_copies import has_all_of, keep_before_test, keep_during_test, report_old_file
+from votesync_cli.evidence.runs.lives import record_lives
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.draft import ReplacementRefused
 from votesync_cli.operations.remove import remove_project
@@ -116,7 +117,9 @@ def prepare_run(options: GlobalOptions, settings: ChaosSettings, cleanup: contex
     if project.node_kind.is_hand_written:  # a fault may end a node within a rewrite, or make two nodes write at once
         cleanup.enter_context(keep_during_test(project))
     recorder.ensure_open_run(project, engine.name)
-    record_facts(engine, project, engine.observe(project))  # the test may start services again, and excuses later crashes
+    services = engine.observe(project)
+    record_lives(project, services)
+    record_facts(engine, project, services)  # the test may start services again, and excuses later crashes
     run = _create_run(options, engine, project, settings, statuses)
     _print_plan(run, settings)
     return PreparedRun(run, settings, evaluation.ClientTraffic.begin(project), statuses, obstacle)

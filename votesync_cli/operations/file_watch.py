@@ -48,8 +48,11 @@ class FileWatch:
         return self._may_change_code and bool(self._starts[0].size)  # the size is 0 if the file has begun again
 
     @contextlib.contextmanager
-    def record_starts(self) -> Iterator[None]:
-        """Return a context in which to start services. At its end, even a failed one, it says if the file has begun again."""
+    def record_starts(self, old_file: Path | None = None) -> Iterator[None]:
+        """Return a context in which to start services. At its end, even a failed one, it says if the file has begun again.
+
+        `old_file` has what --fresh has taken out of the file.
+        """
         is_done = False
         try:
             yield
@@ -57,6 +60,8 @@ class FileWatch:
         finally:
             self._compare_file()
             if self._starts and (is_done or self._old_files):
+                if old_file:
+                    self._record_copy(old_file, 0)
                 recorder.record_starts(self._project, self._starts, has_emptied_file=bool(self._old_files))
             if self._old_files:
                 self._report_new_file(is_done=is_done)
@@ -93,8 +98,9 @@ class FileWatch:
         starting = [each for each in self._before if each.service in names]
         return is_new or not self._starts[-1].keeps_nodes or bool(describe_edited_script(self._project, starting))
 
-    def _record_copy(self, copy: Path) -> None:
-        self._starts[-1] = replace(self._starts[-1], old_file=copy.relative_to(self._project.paths.root).as_posix())
+    def _record_copy(self, copy: Path, index: int = -1) -> None:
+        name = copy.relative_to(self._project.paths.root, walk_up=True).as_posix()
+        self._starts[index] = replace(self._starts[index], old_file=name)
 
     def _add_services(self, start: Start, names: Collection[str], new: Collection[str]) -> Start:
         project = self._project

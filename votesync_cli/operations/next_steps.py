@@ -16,7 +16,7 @@ from votesync_cli.verify.result.message_count import count_added
 from votesync_cli.verify.result.questions import has_run_ended
 from votesync_cli.verify.result.run_facts import RunFacts
 
-_OPEN_STEPS = (Step.START, Step.WAIT, Step.LOOK, Step.WRITE, Step.TEST, Step.SLOW_TEST)  # each INCONCLUSIVE has one of these
+_STEPS = set(Step) - {Step.COUNT, Step.TEST_MORE}  # each FAIL and each INCONCLUSIVE has one of these
 _NEW_FILE = "Only a new file can have that evidence, so check this one without --strict. Or move it aside, and start over:"
 
 
@@ -31,7 +31,7 @@ class Request(NamedTuple):
 
 
 def list_steps(
-    facts: RunFacts, run_evidence: RunEvidence, request: Request, *, repair: str, is_restarted: bool, cause: str = ""
+    facts: RunFacts, run_evidence: RunEvidence, request: Request, *, repair: str, cause: str = ""
 ) -> dict[Step, str]:
     """Return the text of each step after `verify`.
 
@@ -39,13 +39,15 @@ def list_steps(
     """
     if facts.is_only_text or not request.can_advise:
         advice = f"To check the whole run, run {format_command('verify')} in the directory of its project."
-        return dict.fromkeys(_OPEN_STEPS, advice) | {Step.REPAIR: repair}
+        return dict.fromkeys(_STEPS, advice) | {Step.REPAIR: repair or advice}
     project = run_evidence.project
     check = _format_check(facts, facts.expected_messages)
     again = format_next_step("\nThen check again:", check) if facts.is_strict or facts.expected_messages else ""
     start = _advise_on_new_run(run_evidence)
-    fix = start if project and is_restarted else ""  # the failure may be of an earlier start
-    steps = dict.fromkeys(_OPEN_STEPS, start + again) | {Step.FIX: fix, Step.FIND_HANG: fix, Step.REPAIR: repair or fix}
+    fix = f"Fix that first. {start}"
+    steps = dict.fromkeys(_STEPS, start + again) | {Step.FIX: fix, Step.FIND_HANG: fix, Step.REPAIR: repair or fix}
+    if not (repair or facts.may_be_custom):  # a new run would continue the file
+        steps[Step.REPAIR] = _format_step("To move the file and the journals aside, and start over:", ["down", "up --fresh"])
     steps[Step.COUNT] = advise_on_count(facts, request.run)
     steps[Step.LOOK] = _format_step("To see why, run:", ["status"]) + again
     if project:

@@ -20,6 +20,7 @@ from votesync_cli.evidence.reading.observing import record_facts
 from votesync_cli.evidence.runs import recorder, store
 from votesync_cli.evidence.runs.activity import observe_activity
 from votesync_cli.evidence.runs.file_copies import keep_during_stop, release_spare_copy
+from votesync_cli.evidence.runs.lives import record_change
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.hard_links import separate_runs
 from votesync_cli.operations.survey import can_read_journals, diagnose_project
@@ -91,7 +92,7 @@ def remove_cluster(
     has_nodes = any(service.role == "node" for service in services)
     report_services(services, "waiting", "pending")
     if any(service.live_state in ACTIVE_STATES for service in services) or (services and project.needed_services):
-        with guard(engine, project):
+        with record_change(engine, project, services, [each.service for each in services]), guard(engine, project):
             stop_cluster(engine, project, services)
     run = None
     if record and has_nodes:

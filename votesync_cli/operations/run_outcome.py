@@ -6,13 +6,15 @@ from math import inf
 from pathlib import Path
 
 from node_runtime.state_paths import StatePaths
-from votesync_cli.cluster.deploy.failures import has_crashed, has_ended, has_finished, have_all_nodes_finished
+from votesync_cli.cluster.deploy.failures import has_crashed, has_ended, have_all_nodes_finished
+from votesync_cli.cluster.deploy.fates import Fate
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.idle_clients import advise_on_sending
 from votesync_cli.cluster.project.file_set import has_same_content
 from votesync_cli.cluster.project.services import OUTPUT_FILE
 from votesync_cli.evidence.reading.checking import CheckedRun, list_new_broken_rules, recall_broken_rules
 from votesync_cli.evidence.reading.earlier_starts import (
+    advise_on_fresh_start,
     count_earlier_entries,
     describe_failed_start,
     describe_lost_beginning,
@@ -23,7 +25,7 @@ from votesync_cli.evidence.reading.evidence import NO_OVERRIDES, RunEvidence
 from votesync_cli.evidence.reading.missing_file import describe_other_files
 from votesync_cli.evidence.reading.observing import Observation, observe_run
 from votesync_cli.evidence.reading.own_lines import is_binary_file
-from votesync_cli.evidence.reading.service_findings import check_services, is_crash
+from votesync_cli.evidence.reading.service_findings import check_services, describe_lives, list_down
 from votesync_cli.evidence.reading.stall import (
     STALL_SECONDS,
     Pause,
@@ -34,6 +36,7 @@ from votesync_cli.evidence.reading.stall import (
     is_running_client,
     list_stalled,
 )
+from votesync_cli.evidence.runs.lives import record_lives
 from votesync_cli.evidence.runs.starts import Start
 from votesync_cli.evidence.runs.verdicts import OUTDATED, RunVerdict, hash_checked_bytes, stamp_run, update_verdict
 from votesync_cli.operations.next_steps import Request, list_steps
@@ -77,9 +80,8 @@ def conclude_run(
     older_lines = (
         describe_older_lines(whole, run_evidence, evidence) if evidence.may_be_custom and not facts.untested_code else ""
     )
-    is_restarted = bool(older_lines or facts.untested_code) or any(failure.is_past for failure in seen.failures)
     cause = explain_empty_file(seen.pause)
-    steps = list_steps(facts, run_evidence, request, repair=file.advice, is_restarted=is_restarted, cause=cause)
+    steps = list_steps(facts, run_evidence, request, repair=file.advice, cause=cause)
     report = Report.of(whole, judge_run(facts, steps | dict(test_steps or {})))
     report = replace(_add_remarks(report, checked, facts, seen.pause, request), older_lines=older_lines)
     count = count_added(facts)
@@ -112,7 +114,7 @@ def _gather_facts(
         file,
         # Once the clients were stopped, the state of the services shows nothing about the program.
         RunState() if chaos and chaos.controls_clients else _gather_state(checked, seen),
-        list(check_services(seen.failures, run_evidence.node_kind, tests)),
+        list(check_services(seen.lives, seen.failures, run_evidence.node_kind, tests)),
         seen.file_states,
         tests,
         last_test,
@@ -122,6 +124,9 @@ def _gather_facts(
         count_earlier_entries(run_evidence, as_lines=bool(file.unread_lines)) if is_counted else 0,
         any(state.is_appended and Start(state.size, state.digest).is_in(run_evidence.file) for state in seen.file_states),
         expected,
+        down_nodes=describe_lives(list_down(seen.lives, run_evidence.node_kind)),
+        # A file in the assignment's format may well begin empty.
+        crash_remedy="" if report.blocks else advise_on_fresh_start(run_evidence),
         untested_code=describe_untested_code(report, run_evidence) if evidence.may_be_custom else "",
         has_failed_start=bool(describe_failed_start(run_evidence)),
         may_be_custom=evidence.may_be_custom,
@@ -132,7 +137,7 @@ def _gather_facts(
 
 
 def _has_start_since(test: ChaosFacts, services: Iterable[ServiceState]) -> bool:
-    return any((each.started_at or 0) > test.ended_at and not each.restarts for each in services)
+    return any(each.commanded_at > test.ended_at for each in services)
 
 
 def _gather_file(checked: CheckedRun, chaos: ChaosFacts | None) -> FileFacts:
@@ -159,13 +164,16 @@ def _gather_state(checked: CheckedRun, seen: Observation) -> RunState:
     clients = [each for each in services if each.role == "client"]
     began_at = min((each.started_at or 0 for each in services if each.role == "node"), default=0)
     have_nodes_finished = have_all_nodes_finished(services)
+    by_name = {life.service.service: life for life in seen.lives if life.is_last}
+    last = [by_name[each.service] for each in services]
+    finished = (life.service for life in last if life.service.role == "client" and life.fate is Fate.FINISHED)
+    stopped = (life.service for life in last if life.fate in (Fate.PAUSED, Fate.ENDED_BY_US, Fate.ENDED_BY_OTHER))
     return RunState(
         # A job that has ended before any node began, such as one that prepares a file, has sent nothing.
-        finished_clients=[each.service for each in clients if has_finished(each) and (each.ended_at or inf) > began_at],
+        finished_clients=[each.service for each in finished if (each.ended_at or inf) > began_at],
         running_clients=[each.service for each in clients if not (has_ended(each) or have_nodes_finished)],
-        stopped_clients=_list_stopped(services, "client"),
-        stopped_nodes=_list_stopped(services, "node"),
-        has_crash=any(is_crash(each, run_evidence.node_kind) for each in services),
+        stopped_clients=[each.service for each in stopped if each.role == "client"],
+        has_crash=any(life.fate is Fate.CRASHED for life in last),
         stalled_seconds=seen.pause.seconds if seen.pause.is_stalled else 0.0,
         is_past=run_evidence.has_recorded_services,
         unanswered=len(unanswered),
@@ -178,12 +186,6 @@ def _gather_state(checked: CheckedRun, seen: Observation) -> RunState:
         written_at=seen.file_state.written_at,
         write_obstacle="" if evidence.may_be_custom else _find_obstacle(checked),
     )
-
-
-def _list_stopped(services: Iterable[ServiceState], role: str) -> list[str]:
-    """Return the services of a role that a signal has ended or paused."""
-    stopped = (each for each in services if each.state == "paused" or (each.exit_code and not has_crashed(each)))
-    return [each.service for each in stopped if each.role == role]
 
 
 def _find_obstacle(checked: CheckedRun) -> str:
@@ -247,6 +249,8 @@ def _save_result(run_evidence: RunEvidence, report: Report, new: StoredFacts, sh
     has_other_file = not run_evidence.run and copy.is_file() and not has_same_content(run_evidence.file, copy)
     if has_other_file or reason is Code.FAILED_START:  # a start that has failed is no part of the run
         return
+    if run_evidence.project and run_evidence.services and not run_evidence.has_recorded_services:
+        record_lives(run_evidence.project, run_evidence.services)
     stamp = stamp_run(run.path, run_evidence.file, run_evidence.size, run_evidence.services)
     if reason in _MOMENTARY and not run_evidence.has_recorded_services:
         stamp = OUTDATED

@@ -18,6 +18,7 @@ from votesync_cli.errors import CommandFailed, UsageError, VotesyncError, neares
 from votesync_cli.evidence.reading.observing import record_facts
 from votesync_cli.evidence.runs import recorder
 from votesync_cli.evidence.runs.file_copies import keep_during_stop
+from votesync_cli.evidence.runs.lives import record_change
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.file_watch import FileWatch, describe_continued_file
 from votesync_cli.operations.restart import prepare_start
@@ -92,15 +93,18 @@ def apply_action(
     with open_project(global_options) as (engine, project):
         typed = [project.to_service_name(text) for text in join_display_names(nodes, project.all_service_names)]
         run = _ActionRun(engine, project, command, [_select_services(engine, project, text) for text in typed])
-        if ACTIONS[command].starts or not project.node_kind.is_built_in:  # a stop may end a hang of the user's nodes
-            record_facts(engine, project, engine.observe(project))
-        if ACTIONS[command].starts:
-            run.start_services(check=check)
-        else:
-            with keep_during_stop(project) if ACTIONS[command].stops else contextlib.nullcontext():
-                has_changed = bool(run.apply_to_all())
-            if has_changed:
-                recorder.ensure_open_run(project, engine.name)
+        action = ACTIONS[command]
+        observed = engine.observe_with_hashes(project) if action.starts else engine.observe(project)
+        if observed:
+            recorder.ensure_open_run(project, engine.name)
+        if action.starts or not project.node_kind.is_built_in:  # a stop may end a hang of the user's nodes
+            record_facts(engine, project, observed)
+        with record_change(engine, project, observed, run.targets if action.stops or command == "restart" else ()):
+            if action.starts:
+                run.start_services(observed, check=check)
+            else:
+                with keep_during_stop(project) if action.stops else contextlib.nullcontext():
+                    run.apply_to_all()
     if not (run.errors or any(run.outcomes.values()) or may_skip_all):
         raise CommandFailed(f"There is nothing to {command}.", f"See {format_command('ps')}.")
     return _report_outcomes(project, command, filter(None, run.outcomes.values()), list(run.errors.values()), typed)
@@ -114,22 +118,21 @@ class _ActionRun:
         self._project = project
         self._command = command
         self._action = ACTIONS[command]
-        self._targets = {service.name: service for services in selected for service in services}
+        self.targets = {service.name: service for services in selected for service in services}
         self._named_directly = {services[0].name for services in selected if len(services) == 1}
         self._recreated = set[str]()
         self.outcomes: dict[str, _Outcome | None] = {}
         self.errors: dict[str, VotesyncError] = {}
 
-    def start_services(self, *, check: bool) -> None:
+    def start_services(self, observed: Sequence[ServiceState], *, check: bool) -> None:
         """Apply an action that starts services, with the precautions that `up` takes."""
         engine = self._engine
         project = self._project
-        observed = engine.observe_with_hashes(project)
         action = self._action
         skipped = {each.service for each in observed if action.choose_state(each) in (*action.refused, *action.done)}
         watch = FileWatch(project, observed)
         with watch.record_starts():
-            self._recreated = prepare_start(engine, project, self._targets.keys() - skipped, observed, watch)
+            self._recreated = prepare_start(engine, project, self.targets.keys() - skipped, observed, watch)
             started = self.apply_to_all()
             warn_of_sidecars(engine, project, [each for each in observed if each.service in set(started) - self._recreated])
             failed = find_failed_starts(engine, project, started) if check else []
@@ -142,7 +145,7 @@ class _ActionRun:
 
     def apply_to_all(self) -> list[str]:
         """Set `outcomes` and `errors`, and return the services that have changed."""
-        self.outcomes, self.errors = query_in_parallel(self._targets, self._apply_to_service)
+        self.outcomes, self.errors = query_in_parallel(self.targets, self._apply_to_service)
         if self.errors and not self.outcomes and not self._engine.observe(self._project):
             hint = f"Start the cluster with {format_command('up')}."
             raise CommandFailed(f"Project {self._project.name} has no services to {self._command}.", hint)
@@ -156,7 +159,7 @@ class _ActionRun:
         if state in self._action.refused and name not in self._named_directly:
             return None
         if state in self._action.refused:
-            raise _wrong_state_error(self._command, self._targets[name], state)
+            raise _wrong_state_error(self._command, self.targets[name], state)
         if state in self._action.done:
             return _Outcome(before, has_changed=False)
         self._action.run(self._engine, self._project, name)
@@ -175,7 +178,7 @@ def _report_outcomes(
     for service, has_changed in done:
         name = service.service
         if has_changed:
-            recorder.record_manual_action(project, command, name, service.started_at)
+            recorder.record_manual_action(project, command, name)
         facts = {"project": project.name, "service": name, "role": service.role, "id": service.id, "state": service.state}
         title = project.find_service(name).display_name
         if name in typed and title != name:

@@ -468,7 +468,8 @@ def _describe_rules(report: Report) -> Iterator[PagePart]:
     rules = report.verdicts
     yield from (*describe_failure(rules), *_describe_causes(report)) if report.failed else describe_success(rules)
     yield from _describe_findings(report)
-    yield from filter(None, (report.caveat, report.sentence))
+    says_more = report.unchecked_bytes or any(verdict.damaged for verdict in report.failed)  # than the table and the result
+    yield from filter(None, (report.caveat, report.sentence if says_more else ""))
 
 
 def _describe_users_run(report: Report) -> Iterator[PagePart]:

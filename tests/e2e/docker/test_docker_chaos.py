@@ -1,6 +1,7 @@
 """Faults and chaos on a real Docker Engine: the same commands, the same verdicts."""
 
 import json
+import re
 
 import pytest
 
@@ -27,4 +28,4 @@ def test_a_partition_and_a_chaos_run(make_cluster):
     done = cluster.cli("chaos", "--seed", "5", "--for", "15s")
     seed, result, _ = done.stdout.splitlines()[-3:]
     assert seed.startswith("Seed 5, recorded in")
-    assert result.startswith("PASS: the nodes recovered from")
+    assert re.match(r"PASS: [\d,]+ messages and \d+ faults?;", result)

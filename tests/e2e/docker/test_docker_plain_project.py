@@ -180,5 +180,5 @@ def test_without_a_mistake_there_is_no_warning(project, name, counts):
     if name == "python":
         assert "although output.txt has grown. In a container, Python" in run(project, "tail", "--no-follow")
     assert "note:" not in run(project, "tail", "--no-follow", "--event", "round")
-    assert project.rows("verify")[-1]["notes"] == []
+    assert project.rows("verify", "--messages", counts.split()[0])[-1]["notes"] == []
     assert counts in run(project, "verify")

@@ -18,7 +18,7 @@ from tests.support.waiting import until
 def test_a_run_passes_and_records_its_faults(make_cluster, seconds):
     cluster = make_cluster("chaos", 5)
     done = cluster.cli("chaos", "--engine", "local", "--seed", "11", "--for", f"{seconds}s")
-    assert "\nPASS: the nodes recovered from " in done.stdout
+    assert re.search(r"\nPASS: [\d,]+ messages and \d+ faults?;", done.stdout)
     assert "\nSeed 11, recorded in " in done.stdout
     (record,) = (cluster.directory / ".votesync" / "chaos").iterdir()
     planned = [json.loads(line) for line in (record / "schedule.jsonl").read_text().splitlines()]

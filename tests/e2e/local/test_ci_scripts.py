@@ -42,7 +42,7 @@ def run_script(shell, script, code):
 @pytest.mark.parametrize(
     ("fault", "code", "result"),
     [
-        (":", 0, "PASS: no node has crashed by itself; each message is in the file once (100 in all)"),
+        (":", 0, "PASS: 100 messages; 11 rules hold."),
         ("echo note >> shared_data/output.txt", 1, "FAIL: "),
         ("votesync kill 0 1", 3, "INCONCLUSIVE: the cluster cannot write now"),
     ],

@@ -6,7 +6,7 @@ import shutil
 import pytest
 
 from node_runtime.protocol.blocks import SEPARATOR
-from tests.support.rules import PASSES_ALL, passes_all_but, rules_needing
+from tests.support.rules import PASSES_ALL, list_failed_rules, passes_all_but, rules_needing
 from tests.support.waiting import until
 from votesync_cli.verify.promises import HISTORIES
 
@@ -24,7 +24,7 @@ def test_a_real_run_is_fully_checked_until_its_last_round_is_cut(make_cluster):
     assert passes_all_but(*rules_needing(HISTORIES)) in cluster.cli("verify", "--strict", code=3).stdout
     data = cluster.output.read_bytes()
     cluster.output.write_bytes(data[: data.rindex(SEPARATOR, 0, -1) + len(SEPARATOR)])
-    assert "violates agreement" in cluster.cli("verify", code=1).stdout
+    assert "agreement" in list_failed_rules(cluster.cli("verify", code=1).stdout)
 
     cluster.cli("down")
     logs = list(cluster.directory.glob(".votesync/runs/latest/votes/*.log"))

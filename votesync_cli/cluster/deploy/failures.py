@@ -73,8 +73,8 @@ def has_crashed(service: ServiceState) -> bool:
 def excerpt_last_start(logged: Iterable[LogLine], service: ServiceState) -> Sequence[str]:
     """Return an excerpt of what follows the last line that is known to be from an earlier start of the service."""
     excerpt: Sequence[str] = ()
-    since = None if service.restarts else service.started_at  # a `restart` policy runs the same program again
-    for is_earlier, lines in groupby(logged, lambda line: 0 < line.ts < (since or 0)):
+    since = 0.0 if service.replica_states else service.commanded_at  # replicas start at different times
+    for is_earlier, lines in groupby(logged, lambda line: 0 < line.ts < since):
         excerpt = () if is_earlier else excerpt_output(line.line for line in lines)
     return excerpt
 

@@ -47,7 +47,7 @@ def describe_untested_nodes(project: ComposeProject, observed: Sequence[ServiceS
     if project.node_kind.is_built_in or not (clients and nodes and file_size(project.output)):
         return ""
     ended_at = max(client.ended_at or math.inf for client in clients)
-    if any(node.restarts or (node.started_at or 0) <= ended_at for node in nodes):
+    if any(node.commanded_at <= ended_at for node in nodes):
         return ""
     return f"No client has run since the nodes were started.\n{advise_fresh_start(project.directory)}"
 

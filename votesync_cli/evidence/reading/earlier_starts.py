@@ -1,18 +1,22 @@
 """Says what in a file is older than the last start of the nodes, whose program may have been edited since."""
 
+from pathlib import Path
+
 from votesync_cli.cluster.deploy.edited_scripts import describe_edited_script
 from votesync_cli.cluster.deploy.exits import has_failure
+from votesync_cli.cluster.project.file_set import advise_on_putting_back
+from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.reading.evidence import RunEvidence
+from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.file_copies import describe_old_file
 from votesync_cli.evidence.runs.recorded_services import has_other_nodes
-from votesync_cli.evidence.runs.store import RUN_FILE
 from votesync_cli.sections.reader import find_overlaps
 from votesync_cli.verify.readers.quoting import count_lines
 from votesync_cli.verify.readers.reader import BlockBatch, read_blocks
 from votesync_cli.verify.rules.check import Evidence
 from votesync_cli.verify.verdict import CheckedFile, Verdict
 
-_CLOCK_TOLERANCE = 2.0  # seconds between the times of an engine and those of files
+_WAS_EMPTY = "It was empty before, too. If an earlier --fresh has emptied it, put its old content back."
 
 
 def describe_older_lines(report: CheckedFile, run_evidence: RunEvidence, evidence: Evidence) -> str:
@@ -46,7 +50,7 @@ def count_earlier_entries(run_evidence: RunEvidence, *, as_lines: bool) -> int:
 def find_last_start(run_evidence: RunEvidence) -> float:
     """Return when the nodes were last started, as a Unix time; 0 if that is not known."""
     run = run_evidence.run or next(reversed(run_evidence.earlier_runs), None)
-    starts = [each.started_at for each in run_evidence.services if each.role == "node" and not each.restarts]
+    starts = [each.commanded_at for each in run_evidence.services if each.role == "node"]
     return min(filter(None, starts), default=run.started.timestamp() if run else 0.0)
 
 
@@ -71,10 +75,25 @@ def _has_unrecorded_start(run_evidence: RunEvidence) -> bool:
     run = parts[-1].run
     if run is None or not (run.began_empty or run.begins_at or run.starts) or has_other_nodes(run, run_evidence.services):
         return True
-    if run.chaos or not run_evidence.is_original:  # `chaos` and a swarm start the same code again
-        return False
-    recorded_at = (run.path / RUN_FILE).stat().st_mtime + _CLOCK_TOLERANCE
-    return any((each.started_at or 0) > recorded_at and not each.restarts for each in run_evidence.services)
+    return any(life.is_last and life.service.commanded_at and not life.is_ours for life in run_evidence.read_lives())
+
+
+def advise_on_emptied_file(project: ComposeProject | None, old_file: Path | None, *, has_content: bool) -> str:
+    """Return how to undo the --fresh that has emptied a declared file, whose content the nodes may need; otherwise ""."""
+    if old_file is None:
+        return "" if has_content else _WAS_EMPTY
+    return advise_on_putting_back(project, old_file) if project else "Put the old content of the file back."
+
+
+def advise_on_fresh_start(run_evidence: RunEvidence) -> str:
+    """Return the same if the run has begun with such a --fresh. Raises: OSError."""
+    run = run_evidence.run or run_evidence.last_run
+    if not (run and run.starts and run_evidence.has_declared_file and run_evidence.file.exists()):
+        return ""
+    if not store.read_json(run.path / store.SETTINGS).get("asked", {}).get("fresh"):
+        return ""
+    old_file = run.path.parent.parent / run.starts[0].old_file if run.starts[0].old_file else None
+    return advise_on_emptied_file(run_evidence.project, old_file, has_content=bool(run_evidence.size))
 
 
 def describe_lost_beginning(run_evidence: RunEvidence) -> list[str]:
@@ -134,4 +153,4 @@ def _is_older_than_nodes(run_evidence: RunEvidence) -> bool:
         return False
     changed_at = run_evidence.file.stat().st_mtime
     nodes = [each for each in run_evidence.services if each.role == "node"]
-    return all(changed_at < (node.started_at or 0) and not node.restarts for node in nodes)
+    return all(changed_at < node.commanded_at for node in nodes)

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
+from votesync_cli.cluster.deploy.fates import Entry, Life, identify_life, judge_lives, list_absent
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.cluster.project.services import BUILT_IN, ComposeProject, NodeKind
@@ -17,6 +18,7 @@ from votesync_cli.evidence.reading.missing_file import advise_on_missing_output
 from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.activity import measure_quiet_seconds
 from votesync_cli.evidence.runs.extent import files_in
+from votesync_cli.evidence.runs.lives import read_entries
 from votesync_cli.evidence.runs.logs import ClusterLogs, LogFiles, read_file_lines, read_file_texts
 from votesync_cli.evidence.runs.verdicts import Row, RunVerdict, read_verdict
 from votesync_cli.output.advice import format_command_line, quote_word
@@ -162,6 +164,17 @@ class RunEvidence:
     def read_verdict(self) -> RunVerdict:
         """Return the facts of the run, and its last result."""
         return read_verdict(self.record_directory) if self.record_directory else RunVerdict()
+
+    def read_lives(self, failed: Sequence[ServiceState] = ()) -> list[Life]:
+        """Return the lives of the run's services. Of those that have `failed` earlier, the record may lack some."""
+        run = self.run or self.last_run
+        entries = read_entries(run, [*failed, *self.services]) if run else []
+        known = {identify_life(entry.service) for entry in entries}
+        present = list(self.services)
+        if self.project and isinstance(self.logs, ClusterLogs) and not self.has_recorded_services and (present or self.run):
+            present += list_absent(self.project, present, entries)
+        earlier = (Entry("see", each) for each in failed if identify_life(each) not in known)
+        return judge_lives([*earlier, *entries, *(Entry("see", each) for each in present)], self.node_kind)
 
     def read_result(self) -> list[Row]:
         """Return the last result as the rows of `verify --json`. The last row says whether it `is_outdated`."""

@@ -7,11 +7,12 @@ import time
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import cache, partial
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from node_runtime.file_system import file_size
 from votesync_cli.cluster.deploy.exits import read_output
 from votesync_cli.cluster.deploy.failures import Failure, find_failures, has_crashed, has_ended, has_finished
+from votesync_cli.cluster.deploy.fates import Life, identify_life
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.services import ComposeProject
@@ -20,7 +21,7 @@ from votesync_cli.evidence.reading.evidence import NO_OVERRIDES, RunEvidence
 from votesync_cli.evidence.reading.file_growth import FileGrowth
 from votesync_cli.evidence.reading.following import read_file_stamp
 from votesync_cli.evidence.reading.open_messages import find_open_messages
-from votesync_cli.evidence.reading.service_findings import SeenFailure
+from votesync_cli.evidence.reading.service_findings import SeenFailure, list_down
 from votesync_cli.evidence.reading.stall import (
     IDLE_SECONDS,
     STALL_SECONDS,
@@ -40,26 +41,15 @@ from votesync_cli.support.unanswered_message import UnansweredMessage
 from votesync_cli.verify.result.run_facts import IdleNode
 from votesync_cli.verify.result.stored_facts import FileState, ServiceFailure, StoredFacts
 
-_MARGIN_S = 3.0  # between an event and the time that is recorded for it
-
-
-class _Faults(NamedTuple):
-    """What votesync has done to the services: the rows of the `manual` actions, and when each fault of `chaos` held."""
-
-    manual: Sequence[dict[str, Any]]
-    chaos: Sequence[tuple[float, float]]
-
-    def is_under_chaos(self, moment: float) -> bool:
-        return any(begun - _MARGIN_S <= moment <= ended + _MARGIN_S for begun, ended in self.chaos)
-
 
 class Observation(NamedTuple):
-    """How a run stands: all its `failures`, the `new_failures` that it has not stored yet, and its file."""
+    """How a run stands: its `lives`, all `failures`, the `new_failures` that it has not stored yet, and its file."""
 
+    lives: Sequence[Life]
     failures: Sequence[SeenFailure]
     new_failures: tuple[ServiceFailure, ...]
     file_state: FileState
-    file_states: Sequence[FileState]  # the stored ones and the present one. A stop under a fault of `chaos` does not count
+    file_states: Sequence[FileState]  # the stored ones and the present one
     idle_nodes: Sequence[IdleNode]
     pause: Pause
 
@@ -114,75 +104,44 @@ def _add_facts(new: StoredFacts, verdict: RunVerdict) -> RunVerdict:
 def observe_run(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage], stored: StoredFacts) -> Observation:
     """Return how a run stands that has `stored` these facts. Raises: OSError."""
     now = run_evidence.stopped_at or run_evidence.observed_at or 0.0
-    reported = find_run_failures(run_evidence, unanswered)
-    present = reported if run_evidence.node_kind.is_built_in else _add_silent_restarts(reported, run_evidence.services)
-    known = {_identify(failure): (failure, fact.seen_at) for fact in stored.failures for failure in _rebuild_failure(fact)}
-    new = [failure for failure in present if _identify(failure) not in known and _may_count(failure)]
-    known |= {_identify(failure): (failure, now) for failure in new}
-    faults = _read_faults(run_evidence)
-    identities = set(map(_identify, present))
-    failures = [
-        SeenFailure(failure, seen_at, key not in identities, _is_intended(run_evidence, faults, failure.service, seen_at))
-        for key, (failure, seen_at) in known.items()
-    ]
+    present = find_run_failures(run_evidence, unanswered)
+    known = {_identify(each): SeenFailure(each, fact.seen_at) for fact in stored.failures for each in _rebuild_failure(fact)}
+    new = [each for each in present if _identify(each) not in known and (each.error or has_crashed(each.service))]
+    lives = run_evidence.read_lives([each.failure.service for each in known.values()])
     facts = tuple(
         ServiceFailure(pick_attributes(each.service, *store.SERVICE_FIELDS), tuple(run_evidence.read_output(each.service)), now)
         for each in new
     )
-    pause = make_pause(run_evidence, unanswered, reported)
-    state, idle_nodes = _observe_file(run_evidence, pause, faults, len(unanswered), stored.file_states[-1:])
-    states = [*stored.file_states, replace(state, seen_at=now)]
-    counted = [replace(each, has_stopped=False) if faults.is_under_chaos(each.seen_at) else each for each in states]
-    return Observation(failures, facts, states[-1], counted, idle_nodes, pause)
-
-
-def _may_count(failure: Failure) -> bool:
-    """Return False for a service that was only stopped."""
-    service = failure.service
-    return bool(failure.error or has_crashed(service) or service.restarts or (failure.is_ours and service.exit_code))
+    pause = make_pause(run_evidence, unanswered, present)
+    is_disturbed = bool(list_down(lives, run_evidence.node_kind)) or _has_link_faults(run_evidence, now)
+    state, idle_nodes = _observe_file(run_evidence, pause, len(unanswered), stored.file_states[-1:], is_disturbed=is_disturbed)
+    state = replace(state, seen_at=now)
+    failures = [*known.values(), *(SeenFailure(each, now) for each in new)]
+    return Observation(lives, failures, facts, state, [*stored.file_states, state], idle_nodes, pause)
 
 
 def _identify(failure: Failure) -> object:
-    """Return what tells one failure from the next. A series of crashes and restarts counts as one."""
-    service = failure.service
-    return service.service, service.exit_code, "restarted" if service.restarts else service.started_at
+    return identify_life(failure.service), failure.service.exit_code
 
 
 def _rebuild_failure(fact: ServiceFailure) -> list[Failure]:
     with suppress_and_log(TypeError, ValueError):  # it is damaged
-        services = [ServiceState(**fact.state)]
-        return _add_silent_restarts(find_failures(services, lambda _: fact.output), services)
+        return find_failures([ServiceState(**fact.state)], lambda _: fact.output)
     return []
 
 
-def _add_silent_restarts(failures: Sequence[Failure], services: Sequence[ServiceState]) -> list[Failure]:
-    """Add the nodes that were started again without having printed an error, as after a crash in C."""
-    known = {failure.service.service for failure in failures}
-    silent = (each for each in services if each.role == "node" and each.restarts and each.service not in known)
-    return [*failures, *(Failure(node, None, ()) for node in silent)]
-
-
-def _read_faults(run_evidence: RunEvidence) -> _Faults:
+def _has_link_faults(run_evidence: RunEvidence, now: float) -> bool:
+    """Return whether the user has injected a fault, or the nodes have not yet had the time to recover from one of `chaos`."""
     run = run_evidence.run or run_evidence.last_run
-    directory = run_evidence.record_directory
-    actions = parse_json_lines(read_manual_actions(directory) if directory else ())
-    runs = (*store.continued_runs(run), run) if run else ()  # an `up` during `chaos` may have begun this run
-    records = (record for each in runs for record in read_chaos_records(each, run_evidence.project))
-    spans = ((row.get("begun"), row.get("ended")) for _, injected in records for row in parse_json_lines(injected))
-    return _Faults(
-        [row for row in actions if isinstance(row.get("ts"), int | float)],
-        [(begun, ended) for begun, ended in spans if isinstance(begun, float) and isinstance(ended, float)],
+    if run is None or run_evidence.node_kind.is_built_in:
+        return False
+    if any(row.get("verb") == "fault" for row in parse_json_lines(read_manual_actions(run.path))):
+        return True
+    return any(
+        row.get("ended", 0) + STALL_SECONDS > now
+        for _, done in read_chaos_records(run, run_evidence.project)
+        for row in parse_json_lines(done)
     )
-
-
-def _is_intended(run_evidence: RunEvidence, faults: _Faults, service: ServiceState, seen_at: float) -> bool:
-    """Return whether votesync has ended a service. A command records that afterwards, so another one may see the end first."""
-    names = {service.service, run_evidence.project.to_evidence_name(service.service) if run_evidence.project else ""}
-    actions = [row for row in faults.manual if row.get("what") in names]
-    before = [row for row in actions if row["ts"] <= seen_at]
-    nearest = [*before[-1:], *actions[len(before) :][:1]]
-    own = [row for row in nearest if row.get("started_at") in (None, service.started_at)]  # not every row names the process
-    return any(row.get("verb") in ("kill", "stop") for row in own) or faults.is_under_chaos(seen_at)
 
 
 def _is_stopped(service: ServiceState) -> bool:
@@ -190,7 +149,7 @@ def _is_stopped(service: ServiceState) -> bool:
 
 
 def _observe_file(
-    run_evidence: RunEvidence, pause: Pause, faults: _Faults, unanswered: int, last: Sequence[FileState]
+    run_evidence: RunEvidence, pause: Pause, unanswered: int, last: Sequence[FileState], *, is_disturbed: bool
 ) -> tuple[FileState, Sequence[IdleNode]]:
     """Return the state of the file, and the user's nodes that still run if it has stopped."""
     file = run_evidence.file
@@ -207,8 +166,7 @@ def _observe_file(
     idle_nodes = [_read_idle_node(run_evidence, node, None) for node in nodes]
     if error_times := {node.name: node.error_at for node in idle_nodes if node.error_at}:
         state = replace(state, error_times=error_times, written_at=read_file_stamp(file)[1] / 1e9)
-    has_faults = any(map(_is_stopped, services)) or any(row.get("verb") == "fault" for row in faults.manual)
-    if (pause.is_stalled or idle_nodes) and not (has_faults or run_evidence.is_remote):
+    if (pause.is_stalled or idle_nodes) and not (is_disturbed or any(map(_is_stopped, services)) or run_evidence.is_remote):
         state = replace(state, has_stopped=True, quiet_seconds=pause.seconds)
         if pause.is_stalled:
             state = _add_unfinished_work(state, run_evidence, unanswered)

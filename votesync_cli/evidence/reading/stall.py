@@ -229,7 +229,7 @@ def explain_empty_file(pause: Pause) -> str:
         return ""
     name = pause.file.name
     finished_at = max(each.ended_at or math.inf for each in pause.services if each.role == "client")
-    if any(each.role == "node" and (each.started_at or 0) > finished_at and not each.restarts for each in pause.services):
+    if any(each.role == "node" and each.commanded_at > finished_at for each in pause.services):
         advice = advise_fresh_start(project.directory)
         return f"{name} has no messages, and no client has run since the last start of a node. {advice}"
     return f"The clients have finished, but the nodes have put nothing into {name}: {advise_on_writing(project)}"

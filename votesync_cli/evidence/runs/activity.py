@@ -33,7 +33,7 @@ def observe_activity(engine: Engine, project: ComposeProject, services: Sequence
 
 def measure_quiet_seconds(file: Path, services: Iterable[ServiceState], now: float) -> float:
     """Return for how long the file has not been written, and no service has been started."""
-    changes = [each.started_at for each in services if each.started_at and not each.restarts]
+    changes = [each.commanded_at for each in services if each.commanded_at]
     with suppress_and_log(FileNotFoundError, PermissionError):  # it appears late, and a container may keep it private
         changes.append(file.stat().st_mtime)
     return now - max(changes, default=now)

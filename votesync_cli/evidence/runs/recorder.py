@@ -20,6 +20,7 @@ from typing import Any, NamedTuple
 from node_runtime.client.history import now_mono
 from node_runtime.file_system import remove_tree
 from node_runtime.platform import boot_id
+from votesync_cli.cluster.deploy.fates import assume_entries, list_absent
 from votesync_cli.cluster.deploy.plan import Operation
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.engines.context import load_selected_project
@@ -34,6 +35,7 @@ from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.activity import Activity, observe_activity
 from votesync_cli.evidence.runs.file_copies import release_spare_copy
 from votesync_cli.evidence.runs.gather import CopyBudget, copy_logs, gather_evidence, require_room_for_logs
+from votesync_cli.evidence.runs.lives import append_entries, append_rows, read_entries, record_lives
 from votesync_cli.evidence.runs.recorded_services import add_services, recorded_log_path
 from votesync_cli.evidence.runs.results import size_notice
 from votesync_cli.evidence.runs.sharing import share_files
@@ -91,6 +93,7 @@ def open_run(project: ComposeProject, engine: str, up_options: Mapping[str, Any]
             node_kind=project.node_kind.name if project.nodes else "",
         )
     )
+    append_entries(run, ())
     if project.file.exists():
         project_files.write_file(run.path / store.COMPOSE, project.file.read_text(encoding="utf-8"))
     settings = {"asked": dict(up_options), "cluster": dict(project.settings), "engine": engine, "project": project.name}
@@ -196,15 +199,15 @@ def open_run_afterwards(
         if start.ended_run is not None or (is_done and (start.is_new_cluster or store.current_run(project) is None)):
             with store.warn_on_failure("this run is not recorded"):
                 if is_done or any(service.role == "node" for service in engine.observe(project)):
-                    _record_containers(engine, project, open_run(project, engine.name, up_options, start), get_observed())
+                    _record_first_lives(engine, project, open_run(project, engine.name, up_options, start), get_observed())
 
 
-def _record_containers(engine: Engine, project: ComposeProject, run: store.Run, observed: Sequence[ServiceState]) -> None:
-    """Record the nodes' containers, so that it shows if Compose replaces them. On other hosts, a log outlives its container."""
-    if engine.hosts:
-        return
-    nodes = [each for each in observed or engine.observe(project) if each.role == "node"]
-    if containers := {node.service: node.container for node in nodes if node.container}:
+def _record_first_lives(engine: Engine, project: ComposeProject, run: store.Run, observed: Sequence[ServiceState]) -> None:
+    """Record the lives with which a run begins. A node's log ends with its container, except on other hosts."""
+    observed = observed or engine.observe(project)
+    append_entries(run, assume_entries(observed))
+    containers = {each.service: each.container for each in observed if each.role == "node" and each.container}
+    if containers and not engine.hosts:
         store.write_run(replace(run, containers=containers))
 
 
@@ -234,19 +237,13 @@ def record_chaos(project: ComposeProject, record: Path) -> None:
             store.write_run(replace(run, chaos=(*run.chaos, record.name)))
 
 
-def record_manual_action(project: ComposeProject, command: str, target: str, started_at: float | None = None) -> None:
-    """Add a manual fault or repair to the open run. `started_at` tells the target's process from its earlier and later ones."""
+def record_manual_action(project: ComposeProject, command: str, target: str) -> None:
+    """Add a manual fault or repair to the open run, for its displays."""
     if run := store.current_run(project):
         name = project.to_evidence_name(target)
         row = {"ts": round(time.time(), 3), "mono": now_mono(), "verb": command, "what": name, "boot": boot_id()}
-        if started_at:
-            row["started_at"] = started_at
-        path = run.path / store.MANUAL_ACTIONS
         with store.warn_on_failure("this is not recorded"):
-            project_files.separate_file(path)
-            with path.open("a", encoding="utf-8") as stream:
-                stream.write(json.dumps(row, ensure_ascii=False) + "\n")
-                project_files.chown_to_invoking_user(path)
+            append_rows(run, store.MANUAL_ACTIONS, [row])
 
 
 def record_step(project: ComposeProject, step: Operation) -> None:
@@ -300,6 +297,7 @@ def record_run(
         project = _read_recorded_project(project, run)
         observed = None  # that file may name more services
     observed = observed or observe_activity(engine, project)
+    record_lives(project, [*observed.services, *list_absent(project, observed.services, read_entries(run, ()))])
     if end:
         release_spare_copy(project)  # the run's evidence may need the disk space of that copy
         require_room_for_logs(engine, project, observed.services)

@@ -37,6 +37,7 @@ COMPOSE = "compose.yml"
 SETTINGS = "settings.json"
 VERDICT = "verdict.json"
 MANUAL_ACTIONS = "faults.jsonl"
+LIVES = "lives.jsonl"
 VOTES = "votes"
 CLIENTS = "clients"
 HISTORY = "history"
@@ -47,7 +48,7 @@ LOCK = ".lock"
 STAGING_PREFIX = ".new-"  # prefix of a directory in which evidence is being gathered
 GATHERED = (VOTES, CLIENTS, HISTORY, JOURNALS, CHAOS, OUTPUT_FILE, COPIES)  # copied from the cluster and the project
 REPORT = "report.html"
-KNOWN_ENTRIES = frozenset({RUN_FILE, COMPOSE, SETTINGS, VERDICT, MANUAL_ACTIONS, REPORT, LOCK, *GATHERED})
+KNOWN_ENTRIES = frozenset({RUN_FILE, COMPOSE, SETTINGS, VERDICT, MANUAL_ACTIONS, LIVES, REPORT, LOCK, *GATHERED})
 
 _FORMAT = 1
 _SHARING_FORMAT = 2  # for a run with `lengths`, in which a reader of format 1 would read the bytes of later runs too
@@ -73,7 +74,7 @@ _PARSERS: dict[str, Callable[[Any], Any]] = {  # for `run.json`; importing msgsp
     "lengths": lambda sizes: {name: int(size) for name, size in sizes.items()},
     "node_names": lambda names: {int(node): str(name) for node, name in names.items()},
     "exit_codes": lambda codes: {int(node): None if code is None else int(code) for node, code in codes.items()},
-    "services": lambda rows: tuple(map(_parse_service, rows)),
+    "services": lambda rows: tuple(map(parse_service, rows)),
     **dict.fromkeys(("observed_at", "quiet_seconds"), float),
     "containers": lambda ids: {name: str(container) for name, container in ids.items()},
     "starts": lambda rows: tuple(map(Start.from_json, rows)),
@@ -202,7 +203,7 @@ def read_run(path: Path) -> Run | None:
     return None
 
 
-def _parse_service(row: Mapping[str, Any]) -> dict[str, object]:
+def parse_service(row: Mapping[str, Any]) -> dict[str, object]:
     """Return the fields of a service. Only an exit code and a time may be unknown. Raises: ValueError, TypeError."""
     unknown = {name for name in ("exit_code", "started_at", "ended_at") if row.get(name) is None}
     return {name: None if name in unknown else parse(row.get(name)) for name, parse in SERVICE_FIELDS.items()}

@@ -2,7 +2,7 @@
 
 import contextlib
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 from itertools import chain
 
@@ -18,6 +18,7 @@ from votesync_cli.cluster.engines.polling import poll_for
 from votesync_cli.cluster.project import removal
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, Interrupted, TimedOut, VotesyncError
+from votesync_cli.evidence.runs.lives import record_change, record_ending
 from votesync_cli.operations.draft import ComposeDraft
 from votesync_cli.operations.file_watch import FileWatch
 from votesync_cli.operations.saving import save_draft
@@ -78,7 +79,12 @@ class UpRun:
         """Start the nodes, and the clients once those are ready. Return the status of the nodes, if they were waited for."""
         backend = self.backend
         watching = contextlib.ExitStack()
-        with self.file_watch.record_starts(), backend.change_services(self._options, old_compose, self._undo_after(watching)):
+        ending = [step.service for step in backend.steps if step.kind in ("recreate", "remove")]
+        with (
+            record_change(self._engine, self._project, backend.before, ending),
+            self.file_watch.record_starts(self._old.old_file if self._project.declared_file else None),
+            backend.change_services(self._options, old_compose, self._undo_after(watching)),
+        ):
             backend.prepare_engine()
             client_steps = backend.list_client_steps()
             self._watch_file([step for step in backend.steps if step not in client_steps])
@@ -190,6 +196,7 @@ class UpRun:
             log = save_output(self._engine, self._project, removed, chain(cause, backend.read_job_output()))
             option = " (--no-rollback keeps them)" if get_project_flags().is_up else ""
             print_progress(f"Rolling back {plural(len(steps), 'service')}{option}")
+            self._try_undo(partial(self._record_stops, {step.service for step in steps if step.kind == "stop"}))
         for group in group_operations(steps):
             actions = [partial(backend.execute_step, step) for step in group]
             change_in_parallel(actions, self._try_undo, self._engine.parallel_limit)
@@ -202,6 +209,9 @@ class UpRun:
                 log.touch()  # a file that is newer than the log was written by a later start
         if not backend.before:
             self._try_undo(partial(self._engine.teardown, self._project))
+
+    def _record_stops(self, names: Collection[str]) -> None:
+        record_ending(self._project, [each for each in self._engine.observe(self._project) if each.service in names], names)
 
     def _restore_files(self) -> None:
         """Undo `write_files`."""

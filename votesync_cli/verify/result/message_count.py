@@ -64,7 +64,7 @@ def check_count(facts: RunFacts, *, has_ended: bool) -> Findings:
         doubt = "they may have had more turns" if count.number < facts.expected_messages else "a turn may write several lines"
         yield on_messages(Code.NO_EVIDENCE, f"{text}, but {doubt}", advice=_COUNT_TURNS)
     elif has_ended:
-        yield facts.blame(on_messages(Code.MISSING_MESSAGES, text))
+        yield on_messages(Code.MISSING_MESSAGES, text)
     else:
         yield on_messages(Code.STILL_RUNNING, text)
 

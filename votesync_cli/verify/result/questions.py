@@ -4,8 +4,6 @@ A `check_…` function yields all that the facts say on its question, and ends w
 The worst reply is the answer. Jepsen composes its checkers in the same way.
 """
 
-from collections.abc import Sequence
-
 from votesync_cli.result import plural
 from votesync_cli.verify.finding import Code, Finding, Findings, Question, on_format, on_messages, on_order, on_run, on_writers
 from votesync_cli.verify.readers.quoting import join_names
@@ -66,23 +64,17 @@ def _describe_end(facts: RunFacts) -> Finding:
     if have_clients_finished:
         return on_run(Code.PASSED, f"{plural(len(state.finished_clients), 'client')} finished")
     if is_known_to_be_whole(facts):
-        ending = _name_stopped(state.stopped_nodes, "killed or stopped") or "no node has crashed by itself"
+        ending = facts.down_nodes or "no node has crashed by itself"
         return on_run(Code.PASSED, f"the nodes wrote {count_added(facts).words}, and {ending}")
     if facts.file.has_own_format:
         return on_run(Code.NO_EVIDENCE, "nothing shows that the nodes are done")
     return on_run(Code.NO_EVIDENCE, "it is not known whether any client has finished")
 
 
-def _name_stopped(names: Sequence[str], how: str = "stopped") -> str:
-    """Return a clause on these services, if there are any. An exit code does not show who has sent a signal."""
-    verb = "were" if names[1:] else "was"
-    return f"{join_names(names)} {verb} {how}" if names else ""
-
-
 def _describe_idle_run(facts: RunFacts) -> Finding:
     """Return the finding for nodes that run and write nothing more, which is a hang if they are known to have more to write."""
     if facts.file.has_own_format and (shortfall := describe_shortfall(facts)):
-        return facts.blame(on_run(Code.HANG, f"the run hangs: {shortfall}"))
+        return on_run(Code.HANG, f"the run hangs: {shortfall}")
     text = f"the nodes wrote {count_added(facts).words}, and then stopped"
     if facts.expected_messages > count_added(facts).number:
         text += f", although {facts.expected_messages:,} were expected"
@@ -155,7 +147,9 @@ def _check_calm_end(facts: RunFacts) -> Findings:
     if has_all_messages(facts) and not (has_stopped and (state.unanswered or facts.file.has_open_round)):
         return
     if state.stopped_clients:
-        yield on_run(Code.STOPPED, _name_stopped(state.stopped_clients))
+        yield on_run(
+            Code.STOPPED, f"{join_names(state.stopped_clients)} {'were' if state.stopped_clients[1:] else 'was'} stopped"
+        )
     has_ended_early = state.has_crash or bool(state.stopped_clients)
     if state.stalled_seconds and (state.running_clients or state.unanswered) and not has_ended_early:
         yield _check_stall(facts)
@@ -182,8 +176,6 @@ def _check_stall(facts: RunFacts) -> Finding:
     state = facts.state
     file = facts.file
     pause = f"nothing was written for {state.stalled_seconds:,.0f}s"
-    if state.stopped_nodes:  # the assignment does not require that the others go on
-        return on_run(Code.STOPPED, f"{_name_stopped(state.stopped_nodes, 'killed or stopped')}, and {pause}")
     proof = describe_unfinished_work(state.unanswered, has_open_round=file.has_open_round)
     shortfall = describe_shortfall(facts)
     if not (proof or file.size):
@@ -191,7 +183,7 @@ def _check_stall(facts: RunFacts) -> Finding:
     if proof or (shortfall and _rules_out_loss(file)):  # otherwise, the clients may have sent them all
         facts_of_hang = ", and ".join(filter(None, (pause, proof)))
         text = "; ".join(filter(None, (facts_of_hang, shortfall)))
-        return facts.blame(on_run(Code.HANG, f"the run {'hung' if state.is_past else 'hangs'}: {text}"))
+        return on_run(Code.HANG, f"the run {'hung' if state.is_past else 'hangs'}: {text}")
     clients = "some clients" if state.finished_clients else "the clients"
     text = f"the nodes wrote {count_added(facts).words}, and then stopped while {clients} still ran"
     return on_run(Code.DONE_OR_HANGS, text)
@@ -235,11 +227,11 @@ def _check_stop(facts: RunFacts, chaos: ChaosFacts) -> Finding:
     else:
         text = f"after the last {chaos.noun}, the file grew without a message of client {join_names(chaos.lagging_clients)}"
     if file.has_open_round:
-        return facts.blame(on_run(Code.HANG, f"the run hangs within a round: {text}"))
+        return on_run(Code.HANG, f"the run hangs within a round: {text}")
     if not (shortfall := describe_shortfall(facts)):
         return on_run(Code.DONE_OR_HANGS, text)
     text = f"the run hangs: {shortfall}; {text}"
-    return facts.blame(on_run(Code.HANG, text)) if chaos.ending == "stalled" else on_run(Code.POSSIBLE_HANG, text)
+    return on_run(Code.HANG if chaos.ending == "stalled" else Code.POSSIBLE_HANG, text)
 
 
 def _is_over(facts: RunFacts) -> bool:
@@ -257,7 +249,7 @@ def check_messages(facts: RunFacts) -> Findings:
     file = facts.file
     chaos = facts.chaos
     if _has_lost_end(facts):
-        yield facts.blame(on_messages(Code.MISSING_MESSAGES, "the end of the file is missing"))
+        yield on_messages(Code.MISSING_MESSAGES, "the end of the file is missing")
     yield from check_count(facts, has_ended=has_run_ended(facts))
     if file.has_extra_text and _are_counts_uneven(facts):
         yield on_messages(Code.POSSIBLE_LOSS, "a client has fewer messages, and other text may have overwritten one")
@@ -276,7 +268,7 @@ def has_run_ended(facts: RunFacts) -> bool:
     state = facts.state
     if chaos := facts.chaos:
         return chaos.ending in ("finished", "stalled") and not chaos.is_cut_short
-    if state.stopped_clients or state.stopped_nodes:
+    if state.stopped_clients or facts.down_nodes:
         return False
     if state.running_clients:
         return bool(state.stalled_seconds)

@@ -90,7 +90,6 @@ class RunState(NamedTuple):
     lacks_clients: bool = False  # the user's nodes need clients, and the run has none that votesync knows
     has_running_nodes: bool = False
     have_nodes_finished: bool = False  # the file is declared, and all nodes have exited with 0
-    stopped_nodes: Sequence[str] = ()  # ended by a signal
     idle_nodes: Sequence[IdleNode] = ()
     may_write: bool = False  # the user's nodes run, and the file has changed in the last seconds
     written_at: float = 0.0  # the Unix time of the last write by anybody, if there are `idle_nodes`
@@ -102,7 +101,7 @@ class RunFacts(NamedTuple):
 
     file: FileFacts
     state: RunState
-    service_findings: Sequence[Finding] = ()  # on those that have failed, now or earlier
+    service_findings: Sequence[tuple[Finding, ChaosFacts | None]] = ()  # on their lives, each with the test during those
     file_states: Sequence[FileState] = ()  # with the present one
     tests: Sequence[ChaosFacts] = ()
     last_test: ChaosFacts | None = None  # unless services were started since
@@ -112,6 +111,8 @@ class RunFacts(NamedTuple):
     earlier_count: int = 0  # the messages or lines that the file had when the run began
     is_appended: bool = False  # see `FileState`
     expected_messages: int = 0  # see `message_count`
+    down_nodes: str = ""  # a clause on the nodes that were ended, paused or removed, so that no hang is proven
+    crash_remedy: str = ""  # how to put the old file back, if the nodes have started with one that --fresh has emptied
     untested_code: str = ""  # a sentence, if the current code of the user's nodes has written none of the file
     has_failed_start: bool = False  # that is why the code is untested
     may_be_custom: bool = True
@@ -125,11 +126,7 @@ class RunFacts(NamedTuple):
         if self.is_strict or not self.is_only_text:
             return ""
         has_evidence = any(RULES[rule].needs for rule in (*self.file.passed_rules, *self.file.partly_checked_rules))
-        return f", but only {'the text and the evidence that you have named were' if has_evidence else 'the text was'} checked"
-
-    def blame(self, finding: Finding) -> Finding:
-        """Return a proven failure of the program, unless the last test may be its cause."""
-        return self.last_test.blame(finding) if self.last_test else finding
+        return f", but only {'the text and the named evidence were' if has_evidence else 'the text was'} checked"
 
 
 def summarize_file(report: CheckedFile) -> FileFacts:

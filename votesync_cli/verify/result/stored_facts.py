@@ -1,16 +1,14 @@
 """The facts that a run stores. They stay true, and a run only adds to them. The names of the fields are JSON keys."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, Literal
 
-from votesync_cli.verify.finding import Code, Finding
+from votesync_cli.verify.finding import Finding
 
-# What the nodes and their clients did after the last fault.
+# What the nodes and their clients did after the last fault. It is "crashed" if a node was down, for whatever reason.
 Ending = Literal["writing", "writing without rounds", "finished", "stalled", "crashed"]
 STILL_WRITING: tuple[Ending, ...] = ("writing", "writing without rounds")  # a longer test would have seen more writes
-_REPEATED_CLIENTS = "the clients had finished, so chaos started them again, which your nodes need not support"
-_KEEP_SENDING = "Let the clients still be sending when chaos begins, for example 200 messages that are 0.2 s apart."
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,17 +79,6 @@ class ChaosFacts:
     tested_writes: int = 0
     writes_by_node: Mapping[str, int] = field(default_factory=dict)  # by service; the writes that were seen
     last_write_by_node: Mapping[str, float] = field(default_factory=dict)  # in Unix time; empty unless every write was seen
-
-    def blame(self, finding: Finding) -> Finding:
-        """Return a finding on a failure or a restart. If this test may be its cause, it becomes a doubt that says so."""
-        if self.crash_excuse and finding.code in (Code.CRASH, Code.RESTART):
-            text = f"{finding.text}. The test may have caused that: {self.crash_excuse}"
-            return replace(finding, code=Code.SIDE_EFFECT, text=text, advice=self.crash_remedy)
-        if self.has_repeated_clients:
-            return replace(
-                finding, code=Code.REPEATED_CLIENTS, text=f"{finding.text}. But {_REPEATED_CLIENTS}", advice=_KEEP_SENDING
-            )
-        return finding
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,6 +16,7 @@ from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import PlannedFault, fault_requests
 from votesync_cli.chaos.results import Counts, FaultRecord, find_inconclusive_reasons
 from votesync_cli.chaos.run import ChaosRun, list_known_clients
+from votesync_cli.cluster.deploy.fates import Fate
 from votesync_cli.cluster.engines.base import LogLine, NodeStatus
 from votesync_cli.cluster.engines.node_status import query_node_statuses
 from votesync_cli.cluster.project.node_kinds import HAND_WRITTEN
@@ -23,7 +24,8 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, Interrupted
 from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.runs import store
-from votesync_cli.evidence.runs.verdicts import read_verdict
+from votesync_cli.evidence.runs.lives import read_entries
+from votesync_cli.evidence.runs.recorder import ensure_open_run
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.chaos_setup import note_earlier_problems, require_all_nodes_running
 from votesync_cli.output.progress import redirect_progress
@@ -161,38 +163,39 @@ def test_an_unexpected_node_exit_is_recorded_and_a_finished_client_is_restarted(
     engine._call("exit", "client_2", "exited", 0)
     engine.calls.clear()
     chaos.execute()
-    assert chaos.unexpected_exits == {"cluster_sync_1": "cluster_sync_1 exited with exit code 1"}
+    assert chaos.lost_nodes == {"cluster_sync_1"}
     assert engine.calls == ["start client_2"]
 
 
 @pytest.mark.parametrize("kind", ["kill", "stop"])
-@pytest.mark.parametrize(("exit_code", "stored"), [(1, [1]), (0, []), (137, [137])])
-def test_a_fault_that_starts_a_node_again_hides_no_earlier_exit(project, kind, exit_code, stored):
+@pytest.mark.parametrize(("exit_code", "fate"), [(1, Fate.CRASHED), (0, Fate.ENDED_BY_OTHER), (137, Fate.ENDED_BY_OTHER)])
+def test_a_fault_that_starts_a_node_again_hides_no_earlier_exit(project, kind, exit_code, fate):
+    ensure_open_run(project, "local")
     chaos, engine = run(project, step(1, "pause", "one"), step(2, kind, "all", 0.01))
     engine.pause = lambda *_: engine._call("exit", "cluster_sync_1", "exited", exit_code)
     chaos.execute()
     assert all_run(engine)
-    assert list(chaos.unexpected_exits) == ["cluster_sync_1"]
-    failures = find_project_evidence(project, engine).read_verdict().read_facts().failures
-    assert [failure.state["exit_code"] for failure in failures] == stored
+    lives = find_project_evidence(project, engine).read_lives()
+    assert [life.fate for life in lives if life.service.service == "cluster_sync_1"] == [fate, Fate.RUNNING]
 
 
 @pytest.mark.parametrize("kind", ["kill", "stop"])
 @pytest.mark.parametrize("failure", [{"state": "exited", "exit_code": 1}, {"restarts": 1}], ids=["crash", "restart policy"])
 def test_the_run_has_stored_a_failure_before_a_fault_hides_it(project, kind, failure):
     """Docker forgets both at the next start. An interrupted test has no result that could store them later."""
+    ensure_open_run(project, "local")
     chaos, engine = run(replace(project, node_kind=HAND_WRITTEN), step(1, "pause", "one"), step(2, kind, "all", 0.01))
     engine.pause = lambda *_: engine.services.update(cluster_sync_1=replace(engine.services["cluster_sync_1"], **failure))
     chaos.execute()
-    (stored,) = read_verdict(store.current_run(project).path).read_facts().failures
-    assert stored.state.items() >= {"service": "cluster_sync_1", **failure}.items()
+    seen = [entry.service for entry in read_entries(store.current_run(project), ()) if entry.verb == "see"]
+    assert any(service == replace(service, service="cluster_sync_1", **failure) for service in seen)
 
 
 def test_a_node_that_joined_during_the_run_may_leave_again(project):
     chaos, engine = run(project)
     engine.services["cluster_sync_6"] = replace(engine.services["cluster_sync_5"], service="cluster_sync_6", state="exited")
     chaos.execute()
-    assert chaos.unexpected_exits == {}
+    assert chaos.lost_nodes == set()
 
 
 def test_only_nodes_that_something_else_has_removed_or_paused_are_missing(project):
@@ -200,10 +203,16 @@ def test_only_nodes_that_something_else_has_removed_or_paused_are_missing(projec
     chaos.execute()
     engine.remove(project, "cluster_sync_1")
     engine.pause(project, "cluster_sync_2")
-    assert chaos.list_missing_nodes() == [
-        "cluster_sync_1 was removed, and not by this test",
-        "cluster_sync_2 was paused, and not by this test",
-    ]
+    chaos.check_services()
+    assert chaos.lost_nodes == {"cluster_sync_1", "cluster_sync_2"}
+
+
+@pytest.mark.parametrize(("restarts", "lost"), [(1, set()), (3, {"cluster_sync_1"})])
+def test_a_node_in_a_crash_loop_counts_as_down(project, restarts, lost):
+    chaos, engine = run(project)
+    engine.services["cluster_sync_1"] = replace(engine.services["cluster_sync_1"], restarts=restarts)
+    chaos.check_services()
+    assert chaos.lost_nodes == lost
 
 
 def test_a_failed_restart_of_a_node_is_retried_and_reported(project):

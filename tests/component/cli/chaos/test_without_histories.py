@@ -78,7 +78,7 @@ def start_solution(tmp_path, monkeypatch, compose):
 def test_a_pause_after_which_the_file_grows_is_passed(solution):
     solution.text = TEN_MESSAGES
     said = solution.run_chaos(is_terminal=True)
-    assert "\nPASS: the nodes still wrote after 1 pause;" in said
+    assert "the nodes still wrote after 1 pause" in said
     assert "5 rounds are sorted by timestamp" in said
     assert solution.services["client0"].state == "exited"
 

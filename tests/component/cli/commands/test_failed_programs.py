@@ -219,8 +219,8 @@ def test_a_restart_policy_neither_hides_an_error_nor_repeats_it(lab, name):
     ("lines", "words"),
     [
         pytest.param([TRACEBACK[0], f"{TRACEBACK[1]}, in <module>", TRACEBACK[2]], "NameError", id="an uncaught error"),
-        pytest.param(["Error: peer not ready, retrying", "done"], "node1 ended", id="a handled error"),
-        pytest.param([], "node1 ended", id="a crash that prints nothing"),
+        pytest.param(["Error: peer not ready, retrying", "done"], "node1 was started again", id="a handled error"),
+        pytest.param([], "node1 was started again", id="a crash that prints nothing"),
     ],
 )
 def test_a_node_that_was_started_again_is_a_doubt_in_the_first_answer(lab, lines, words):

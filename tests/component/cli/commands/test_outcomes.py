@@ -14,11 +14,13 @@ from tests.support.memory_engine import MemoryContainers
 from tests.support.printing_nodes import NODE, ROUNDS, TRACEBACK, start_project
 from tests.support.stored_verdicts import store_failure, store_observations
 from tests.support.verify_builders import blocks, file_of
+from votesync_cli.cluster.deploy.fates import Entry
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.project.file_set import NoRoom
 from votesync_cli.errors import BuildFailed, CommandFailed, UsageError
 from votesync_cli.evidence.reading import networks
 from votesync_cli.evidence.runs import recorder, store
+from votesync_cli.evidence.runs.lives import append_entries
 from votesync_cli.evidence.runs.starts import Start
 from votesync_cli.verify.decision import TITLES, read_answers
 from votesync_cli.verify.finding import Code, Finding, Question
@@ -50,6 +52,7 @@ def lab(tmp_path, monkeypatch):
     run = recorder.open_run(engine.project, engine.name, {}, recorder.RunStart(store.now(), 0))
     store.write_run(replace(run, containers={"node0": "first"}))
     record_start(engine, starts_clients=True)
+    append_entries(run, [Entry("start", replace(each, state="running", exit_code=None)) for each in engine.services.values()])
     return engine
 
 
@@ -100,7 +103,7 @@ RUNS = {
     "a client never exits": (GOOD, RUNNING, 3, "done-or-hangs", "votesync verify --messages 6"),
     "a deadlock within a round": (blocks(ROUNDS[0][0]), RUNNING, 1, "hang", "ends within a round"),
     "a node has crashed": (GOOD, CRASHED, 1, "crash", "node1 crashed"),
-    "the user has stopped a client": (GOOD, {"client0": {"exit_code": 143}}, 3, "stopped", "client0 was stopped"),
+    "Docker has stopped a client": (GOOD, {"client0": {"exit_code": 143}}, 3, "killed", "other than votesync"),
     "the user has paused a node": (blocks(ROUNDS[0][0]), RUNNING | {"node1": {"state": "paused"}}, 3, "stopped", "node1 was"),
     "the nodes never flush": (b"", {}, 3, "empty-file", "the nodes have written nothing"),
     "a round is lost": (file_of(ROUNDS[::2]), {}, 3, "possible-loss", "messages may be missing"),
@@ -144,7 +147,9 @@ def test_every_display_has_the_same_result_and_next_step(lab, content, states, c
     piped = votesync(lab.project.directory, "verify", code=code).stdout
     for display in map(simplify, (show(lab, code=code), piped, show(lab, "report"))):
         assert words in display
-        assert ADVICE not in display or reason == "stopped", "starting over would give the same result"
+        assert ADVICE not in display or reason in ("stopped", "killed") or "Fix that first." in display, (
+            "starting over would give the same result"
+        )
         assert ending in display
         for answer in read_answers(totals["answers"]):
             assert simplify(f"{TITLES[answer.question]} {answer.answer} {answer.evidence}") in display
@@ -225,7 +230,7 @@ def test_a_broken_rule_is_the_first_line_and_gets_no_advice_on_hangs(lab):
     set_up_run(lab, UNSORTED, RUNNING)
     said = show(lab, code=1)
     assert said.startswith("shared_data/output.txt violates order (2 messages in 1 round).")
-    assert said.endswith("FAIL: a round is not sorted by timestamp.")
+    assert "FAIL: a round is not sorted by timestamp. Fix that first." in said
     assert "SERVICE" not in said
     assert "a round is not sorted by timestamp" in show(lab, "report")
     assert "deadlock" not in show(lab, "report")
@@ -250,7 +255,7 @@ def test_a_calm_run_without_a_mistake_leads_to_the_test_with_slow_nodes_also_aft
         "Earliest time first?   yes         3 rounds are sorted by timestamp",
         "Assignment's format?   yes         the file has only messages and separators",
         "",
-        "PASS: 2 clients finished; 6 messages, 3 from each of 2 clients, as expected.",
+        "PASS: 6 messages; 4 answers are yes, and 1 could not be tested.",
         "The run was calm, so a wrong vote can pass by luck. Test with slow nodes:",
         "  votesync chaos --kinds slow --messages 6 --fresh",
     ]
@@ -295,8 +300,10 @@ def test_idle_clients_pass_once_the_number_of_messages_is_known(lab):
 
 
 def test_a_file_that_stops_after_a_node_was_killed_is_not_called_a_hang(lab):
-    set_up_run(lab, GOOD, RUNNING | {"node1": {"state": "exited", "exit_code": 137}})
-    assert read_totals(lab, 3)["sentence"].startswith("INCONCLUSIVE: node1 was killed or stopped, and nothing was written")
+    set_up_run(lab, blocks(ROUNDS[0][0]), RUNNING)
+    append_entries(store.current_run(lab.project), [Entry("end", lab.services["node1"])])
+    lab.end(1, 137)
+    assert read_totals(lab, 3)["sentence"] == "INCONCLUSIVE: node1 was killed or stopped, and the file has stopped."
 
 
 def test_a_file_that_still_grows_gets_no_word_of_a_hang(lab):

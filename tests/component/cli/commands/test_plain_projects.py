@@ -221,7 +221,7 @@ def test_a_gap_in_the_numbers_is_named_and_fails_no_rule(lab, numbers, note):
     ("numbers", "age", "printed", "exit_code", "code", "reason"),
     [
         ((1, 2), 0, [], None, 3, "still-running"),
-        ((1, 2), 0, [], 137, 3, "still-running"),
+        ((1, 2), 0, [], 137, 3, "killed"),
         ((1, 2), 0, TRACEBACK, 1, 1, "crash"),
         ((1, 2), 0, DEAD_THREAD, None, 3, "traceback"),
         ((1, 2), 500, [], None, 3, "done-or-hangs"),

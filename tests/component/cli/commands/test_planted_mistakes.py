@@ -169,7 +169,7 @@ def test_a_file_with_another_name_is_named_with_a_command_that_works(lab):
     sentence, _, command = lab.run("verify", code=3).partition(" To check them: votesync ")
     assert "node.log" not in sentence
     assert sentence.endswith("There are messages in shared_data/o resultado.txt.")
-    assert "(2 messages in 2 rounds)" in lab.run(*shlex.split(command))
+    assert "PASS: 2 messages;" in lab.run(*shlex.split(command))
 
 
 @pytest.mark.parametrize("name", ["saida.txt", "out/output.txt"])

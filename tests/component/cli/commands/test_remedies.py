@@ -72,4 +72,4 @@ def test_doctor_names_the_images_that_would_have_to_be_pulled(lab, tmp_path_fact
 def test_a_note_calls_a_killed_node_by_one_name(lab):
     lab.write(ROUNDS)
     lab.end(1, 137)
-    assert "Node 1 was killed, judging by exit code 137." in lab.run("verify", code=0)
+    assert "Node 1 was killed, judging by exit code 137." in lab.run("verify", code=3)

@@ -15,7 +15,7 @@ from tests.support.verify_builders import write_history
 from votesync_cli.evidence.runs import store
 
 EVIL = '<img src=x onerror="alert(1)">'
-PASSED = "PASS: no node has crashed by itself; each message is in the file once (8 in all), as the clients' histories show."
+PASSED = "PASS: 8 messages; 10 rules hold, and 1 could not be checked."
 
 
 @pytest.fixture

@@ -93,7 +93,7 @@ def test_an_error_that_may_have_been_handled_is_no_finding(lab, lines):
 
 def test_an_error_before_the_last_write_is_a_doubt_until_the_file_is_known_to_be_whole(lab):
     print_lines(lab, DIED, seconds_after_write=-1)
-    assert "it is not known whether a still wrote" in read_json(lab, "verify")["sentence"]
+    assert "it is not known whether a still wrote" in read_json(lab, "verify")["answers"][0]["evidence"]
     assert read_json(lab, "verify", "--messages", "5")["answers"][0]["answer"] == "yes"
 
 
@@ -184,8 +184,8 @@ def test_a_stop_after_a_passed_test_is_a_doubt_that_the_number_of_lines_decides_
     assert read_json(lab, "verify", "--messages", "5", code=0)["reason"] == "passed"
 
 
-@pytest.mark.parametrize(("exit_code", "code", "reason"), [(137, 0, "passed"), (143, 0, "passed"), (1, 1, "crash")])
-def test_a_crash_after_a_passed_test_fails_but_a_stop_does_not(lab, exit_code, code, reason):
+@pytest.mark.parametrize(("exit_code", "code", "reason"), [(137, 3, "killed"), (143, 3, "killed"), (1, 1, "crash")])
+def test_a_crash_after_a_passed_test_fails_and_a_signal_from_elsewhere_is_a_doubt(lab, exit_code, code, reason):
     pass_slow_test(lab)
     lab.end(0, exit_code)
     assert read_json(lab, "verify", "--messages", "5", code=code)["reason"] == reason

@@ -14,7 +14,7 @@ def test_the_usual_file_is_checked_and_a_note_says_what_is_left_out(tmp_path):
     output.parent.mkdir()
     output.write_bytes((BLOCK.format(0, 1) + BLOCK.format(1, 2) + SEPARATOR).encode())
     printed = votesync(tmp_path, "verify").stdout
-    assert "2 messages in 1 round" in printed
+    assert "PASS: 2 messages;" in printed
     assert "No service of docker-compose.yml has ID and PEERS" in printed
     output.write_bytes((BLOCK.format(0, 2) + BLOCK.format(1, 1) + SEPARATOR).encode())
     assert "FAIL" in votesync(tmp_path, "verify", code=1).stdout

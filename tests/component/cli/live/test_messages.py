@@ -30,7 +30,7 @@ def test_verify_checks_all_rules_after_a_guest_has_sent_messages_in_turn_and_at_
         assert cluster.output.read_text("utf-8").count("client guest-1 ") == 2
         send("same", "same", "same")
         report = cluster.verify()
-    assert PASSES_ALL in report.sentence
+    assert PASSES_ALL in report.conclusion.sentence
     assert report.blocks == 5
 
 

@@ -40,7 +40,8 @@ GIVEN_UP_ROUNDS = [ROUNDS[0], [(0, "0", 7, "x")]]  # a recovery has replaced the
 
 def find_evidence(directory, source="project", data=CONTENT, kind=BUILT_IN, services=(), **fields):
     """Return the evidence of a `project`, of its recorded `run`, or of an `archive`, with this content in its file."""
-    project = sketch_project(directory, 2, kind, clients=1)
+    node_count = sum(each.role == "node" for each in services) or 2  # a node without a service would be missing
+    project = sketch_project(directory, node_count, kind, clients=1)
     run = store.Run(
         directory / "unpacked" if source == "archive" else project.paths.runs / "run", "lab", "local", 2, 1, store.now()
     )
@@ -419,7 +420,8 @@ def test_a_missing_file_gets_the_command_that_leads_to_a_message(tmp_path, servi
 
 def test_a_missing_file_gets_no_general_advice_if_a_crash_explains_it(tmp_path):
     conclusion = check_with_result(find_evidence(tmp_path, "project", None, EDITED, [CRASHED])).conclusion
-    assert (conclusion.reason, conclusion.next_step) == ("crash", "")
+    assert conclusion.reason == "crash"
+    assert conclusion.next_step.startswith("Fix that first.")
 
 
 def test_a_crash_does_not_explain_a_missing_file_if_another_file_has_messages(tmp_path):

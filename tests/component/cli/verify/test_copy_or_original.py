@@ -4,6 +4,7 @@ import pytest
 
 from node_runtime.protocol.layout import MARKER_DIR
 from tests.support.cli import votesync
+from tests.support.rules import list_failed_rules
 from tests.support.verify_builders import file_of, good_rounds, write_output
 
 ROUNDS = good_rounds(10)
@@ -29,4 +30,4 @@ def test_any_path_that_the_nodes_do_not_write_is_a_copy(project, name):
 
 def test_the_path_that_the_nodes_write_is_checked_byte_for_byte_from_any_directory(project):
     for directory, path in ((project, "shared_data/output.txt"), (project.parent, "my lab/shared_data/output.txt")):
-        assert "violates framing" in votesync(directory, "verify", path, "--engine", "local", code=1).stdout
+        assert "framing" in list_failed_rules(votesync(directory, "verify", path, "--engine", "local", code=1).stdout)

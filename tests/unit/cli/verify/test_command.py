@@ -12,7 +12,7 @@ import pytest
 
 from node_runtime.protocol.votelog import encode
 from tests.support.cli import ROOT, votesync
-from tests.support.rules import LISTED_RULES, passes_without
+from tests.support.rules import LISTED_RULES, list_failed_rules, passes_without
 from tests.support.verify_builders import closed_round, file_of, good_rounds, write_histories, write_output
 from tests.support.vote_builders import NODES, logs_of
 from votesync_cli.evidence.runs import store
@@ -27,12 +27,12 @@ def run(directory: Path, *arguments: object, code: int | None = 0):
 
 def test_exit_code_0_if_all_rules_hold(tmp_path):
     out = run(tmp_path, write_output(tmp_path, file_of(ROUNDS))).stdout
-    assert f"{passes_without(HISTORIES, VOTES, JOURNALS)} (50 messages in 10 rounds)" in out
+    assert out.endswith(f"\nPASS: 50 messages{passes_without(HISTORIES, VOTES, JOURNALS)} was checked.\n")
 
 
 def test_exit_code_1_for_a_violation(tmp_path):
     out = run(tmp_path, write_output(tmp_path, closed_round((0, "a", 9, "1"), (0, "a", 5, "2"))), code=1).stdout
-    assert "violates order" in out
+    assert "order" in list_failed_rules(out)
     assert "Line 3 comes after line 1 in the same round, but has a smaller time." in out
 
 
@@ -151,7 +151,7 @@ def test_a_compressed_copy_that_cannot_be_read_is_refused_with_the_cause(tmp_pat
 def test_a_copy_that_says_something_else_fails_all_the_same(tmp_path):
     text = closed_round((0, "a", 9, "1"), (0, "a", 5, "2")).replace(b"\n", b"\r\n")
     out = run(tmp_path, write_output(tmp_path, text), code=1).stdout
-    assert "violates order (" in out
+    assert "order" in list_failed_rules(out)
 
 
 def test_self_test(tmp_path):
@@ -171,7 +171,7 @@ def test_a_history_that_is_named_for_a_recorded_run_counts_as_a_whole(tmp_path):
     store.write_run(store.Run(kept, "lab", "local", NODES, NODES, at, kept=at, ended=at, histories=sizes))
     run(tmp_path, "--run", str(kept))
     out = run(tmp_path, "--run", str(kept), "--history", str(other), code=1).stdout
-    assert "violates no-loss" in out
+    assert "no-loss" in list_failed_rules(out)
 
 
 def test_strict_exits_with_3_unless_every_rule_is_fully_checked(tmp_path):

@@ -7,10 +7,10 @@ import pytest
 
 from tests.support.cli import votesync
 from tests.support.files import find_files
-from tests.support.rules import name_unchecked, passes_all_but, rules_needing
+from tests.support.rules import list_failed_rules
 from tests.support.verify_builders import closed_round, file_of, good_rounds, write_histories, write_output
 from votesync_cli.evidence.runs import store
-from votesync_cli.verify.promises import HISTORIES, JOURNALS, RULES, VOTES
+from votesync_cli.verify.promises import RULES
 
 ROUNDS = good_rounds(10)
 FILE = file_of(ROUNDS)
@@ -53,7 +53,7 @@ def test_a_recorded_file_that_has_become_shorter_fails_without_other_evidence(ru
 
 def test_a_file_that_was_deleted_from_a_run_fails(run):
     (run / "output.txt").unlink()
-    assert "violates complete, no-loss" in verify(run, code=1)
+    assert list_failed_rules(verify(run, code=1)) == ["complete", "no-loss"]
 
 
 def test_a_deleted_file_of_a_project_fails_only_if_messages_were_acknowledged(tmp_path):
@@ -63,20 +63,15 @@ def test_a_deleted_file_of_a_project_fails_only_if_messages_were_acknowledged(tm
     write_histories(tmp_path / "shared_data" / "history", ROUNDS)
     out = votesync(tmp_path, "--engine", "local", "verify", code=1).stdout
     assert "output.txt does not exist." in out
-    assert "violates no-loss" in out
+    assert "no-loss" in list_failed_rules(out)
     assert RULES["no-loss"].failure in votesync(tmp_path, "--engine", "local", "report").stdout
 
 
 def test_the_report_and_the_json_say_what_verify_says(run):
     (run / "history" / "client_2.jsonl").unlink()
-    partly = ", ".join(rules_needing(HISTORIES))
-    summary = (
-        f"{passes_all_but(*rules_needing(HISTORIES, VOTES, JOURNALS))}; {partly} checked for only 20 of 30 messages; "
-        f"{name_unchecked(rules_needing(VOTES, JOURNALS))} (30 messages in 10 rounds)."
-    )
     sentence = json.loads(verify(run, "--json", code=0).splitlines()[-1])["sentence"]
-    assert sentence.endswith("each message is in the file once (30 in all), as their numbers show.")
-    assert verify(run, code=0).endswith(f"output.txt {summary}\n{sentence}\n")
+    assert sentence == "PASS: 30 messages; 4 rules hold, 4 could be checked only in part, and 3 could not be checked."
+    assert verify(run, code=0).endswith(f"\n{sentence}\n")
     report = " ".join(votesync(run.parent, "report", "--run", str(run)).stdout.split())
     assert sentence in report
     assert "Nothing was lost" not in report

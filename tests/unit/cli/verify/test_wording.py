@@ -15,8 +15,8 @@ GOOD = file_of(ROUNDS)
 
 
 def below_table(result):
-    """Return the lines between the table and the sentence on the rules."""
-    return render_page_text(result.details).partition("\n\n")[2].splitlines()[:-1]
+    """Return the lines between the table and the result."""
+    return render_page_text(result.details).partition("\n\n")[2].splitlines()
 
 
 def test_a_pass_has_the_table_and_one_sentence(tmp_path):
@@ -82,10 +82,10 @@ def test_every_repair_is_counted_and_in_the_json(tmp_path):
 @pytest.mark.parametrize(
     ("data", "words"),
     [
-        (GOOD, "(50 messages in 10 rounds)"),
+        (GOOD, "PASS: 50 messages;"),
         (GOOD + b"x\n", "Line 111: not a message and not a separator"),
         (GOOD + b"Container 1 \n", "a line or a message (line 111)"),
-        (GOOD.replace(b" time:", b" at", 1), "order checked for only 49 of 50 messages"),
+        (GOOD.replace(b" time:", b" at", 1), "checked for only 49 of 50 messages"),
         (GOOD.replace(b" time:", b" at"), "needs a message with a valid time"),
     ],
     ids=["whole", "foreign line", "torn", "one without a time", "all without a time"],

@@ -246,12 +246,13 @@ def parse_container_state(
         cluster_id=environment.get("CLUSTER_ID"),
         container_facts=facts,
         restarts=inspected.get("RestartCount") or 0,
-        started_at=_parse_time(state.get("StartedAt")),
-        ended_at=_parse_time(state.get("FinishedAt")) if status in EXITED_STATES else None,
+        started_at=parse_time(state.get("StartedAt")),
+        ended_at=parse_time(state.get("FinishedAt")) if status in EXITED_STATES else None,
+        previous_end=None if status in EXITED_STATES else parse_time(state.get("FinishedAt")),
     )
 
 
-def _parse_time(text: str | None) -> float | None:
+def parse_time(text: str | None) -> float | None:
     """Return a time of `inspect` in Unix seconds. What has not happened has a time in the year 1."""
     return datetime.fromisoformat(text).timestamp() if text and not text.startswith("0001") else None
 

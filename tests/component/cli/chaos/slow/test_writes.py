@@ -136,7 +136,7 @@ def test_two_writers_come_with_what_both_had_printed_at_that_moment(tmp_path):
 def test_a_lock_passes_without_enter_lines_and_no_two_delays_overlap(tmp_path):
     *delays, verdict = run_slow_test(tmp_path, "lock", code=0)
     assert verdict["tested_writes"] == [delay["fault"] for delay in delays].count("slow one")
-    assert "The test used a lease, which sees no reads" in verdict["sentence"]
+    assert "The test used a lease, which sees no reads" in verdict["answers"][2]["evidence"]
     times = [delay[key] for delay in delays for key in ("begun", "ended")]
     assert times == sorted(times)
 
@@ -147,7 +147,7 @@ def test_a_file_that_stays_open_gets_only_pauses(tmp_path):
     assert {delay["fault"] for delay in delays} == {"pause one"}
     assert verdict["reason"] == "no-evidence"
     assert "let them open it for each write, and close it afterwards." in verdict["next_step"]
-    assert "The test used a lease" in verdict["sentence"]
+    assert "The test used a lease" in verdict["answers"][2]["evidence"]
 
 
 def test_a_project_that_is_down_is_tested_with_its_file_as_it_is_and_stopped_again(tmp_path):

@@ -130,5 +130,5 @@ def test_without_compose_verify_checks_the_usual_file_and_says_what_it_does_not_
         f"Container 1 \nMensagem: client 1 time: 1 - message: 1\n{'#' * 56}\n", "utf-8"
     )
     printed = " ".join(votesync(tmp_path, "verify", "--engine", "local", PATH=str(tmp_path)).stdout.split())
-    assert "1 message in 1 round" in printed
+    assert "PASS: 1 message;" in printed
     assert "only Compose can read all of compose.yml" in printed

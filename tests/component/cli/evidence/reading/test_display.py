@@ -81,7 +81,7 @@ def test_an_edited_file_is_still_the_file_of_its_run(course, edit):
     course.project.output.write_bytes(EDITS[edit](course.project.output.read_bytes()))
     report = course.ask("report", "--markdown", "report.md")
     assert "Nodes 1 and 2 were paused" in report
-    assert ("violates" if edit in ("longer", "shorter") else "each message is in the file once (4 in all)") in report
+    assert ("violates" if edit in ("longer", "shorter") else "PASS: 4 messages;") in report
     assert ("Lines 10 to 12 of output.txt were added after this run." in report) == (edit == "appended")
     assert "Round 4 was proposed by node 0" in course.ask("explain", "11" if edit == "inserted" else "8")
     assert "node 1 was paused" in course.ask("timeline", "--plain")

@@ -92,7 +92,7 @@ def test_the_cause_of_missing_votes_is_named_only_if_it_was_recorded(tmp_path, s
 def test_verify_suggests_a_working_command_if_its_argument_is_no_file(tmp_path, word):
     Lab(tmp_path).run()
     said = votesync(tmp_path, "verify", word, code=4).stderr
-    assert "5 messages in 1 round" in votesync(tmp_path, *said.rpartition(": votesync ")[2].split()).stdout
+    assert "PASS: 5 messages;" in votesync(tmp_path, *said.rpartition(": votesync ")[2].split()).stdout
 
 
 # --- for display ---

@@ -108,7 +108,16 @@ def test_a_finished_run_has_all_evidence(lab, engine):
     assert (run.state, run.messages, run.rounds, run.missing) == ("kept", 3, 3, ())
     logs = {"votes/cluster_sync_1.log", "votes/cluster_sync_2.log", "clients/client_1.log", "history/client_1.jsonl"}
     journals = {f"journals/cluster_sync_{number}/journal/00000001.log" for number in (1, 2)}
-    assert files(run) == {"run.json", "settings.json", "compose.yml", "faults.jsonl", "output.txt", *logs, *journals}
+    assert files(run) == {
+        "run.json",
+        "settings.json",
+        "compose.yml",
+        "faults.jsonl",
+        "lives.jsonl",
+        "output.txt",
+        *logs,
+        *journals,
+    }
     assert (run.path / "votes" / "cluster_sync_2.log").read_text().splitlines()[-1] == "line 19 of cluster_sync_2"
     assert (run.path / "journals" / "cluster_sync_1" / "journal" / "00000001.log").stat().st_size == 4096
     settings = json.loads((run.path / "settings.json").read_text())

@@ -197,7 +197,7 @@ def test_a_run_gets_all_evidence_durably_and_loses_what_is_gone(tmp_path, monkey
     journal = {"journals/cluster_sync_1/state", "journals/cluster_sync_1/journal/1.log"}
     evidence = {"output.txt", "chaos/1/plan", "votes/cluster_sync_1.log", "clients/printed.jsonl"}
     evidence |= {"history/a.jsonl", "history/recoveries.json"}
-    assert list_files(run.path) == {"run.json", "settings.json", ".lock", *journal, *evidence}
+    assert list_files(run.path) == {"run.json", "settings.json", "lives.jsonl", ".lock", *journal, *evidence}
     assert all(is_synced(run.path / name) for name in journal | evidence)
     assert run.node_kind == "hand-written"
     assert run.node_names == {0: "cluster_sync_1"}

@@ -92,7 +92,6 @@ Line 13 was changed after it was written.
   line 13 | Mensagem: client 0 time: 1001 - message: 7
   decided | Mensagem: client 0 time: 1001 - message: 2
 
-output.txt violates no-loss, no-invention, agreement (50 messages in 10 rounds).
 FAIL: an acknowledged message is not in the file; the file has a message that no
 client sent; the file and what the nodes have stored differ.
 To get back what was decided, move the file away. The nodes write it again:

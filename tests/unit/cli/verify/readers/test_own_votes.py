@@ -3,6 +3,7 @@
 from node_runtime.protocol.votelog import encode
 from tests.support.cli import votesync
 from tests.support.journal_builders import chain, make_logs, write
+from tests.support.rules import list_failed_rules
 from tests.support.verify_builders import file_of, good_rounds, write_output
 from tests.support.vote_builders import NODES, events, number_lines
 
@@ -26,7 +27,7 @@ def test_the_rounds_of_the_backup_and_those_after_the_restore_are_checked(tmp_pa
     output = verify(tmp_path, make_logs(GIVEN_UP), make_logs(ROUNDS, IN_BACKUP + 1, term=2, leader=1))
     assert "only the node with the permission wrote" in output
     assert "a majority voted for each round" in output
-    assert "only the text and the evidence that you have named were checked" in output
+    assert "only the text and the named evidence were checked" in output
     assert "Left out: 5 rounds in the vote logs that no journal has" in output
 
 
@@ -44,7 +45,7 @@ def test_rounds_that_only_the_backup_has_are_not_checked(tmp_path):
 def test_a_violation_after_the_restore_is_found(tmp_path):
     logs = make_logs(ROUNDS, IN_BACKUP + 1, term=2)
     events(logs, "turn", 5)[0]["turns"][0][1] += 1
-    assert "violates one-writer (" in verify(tmp_path, make_logs(GIVEN_UP), logs, code=1)
+    assert "one-writer" in list_failed_rules(verify(tmp_path, make_logs(GIVEN_UP), logs, code=1))
 
 
 def test_a_decided_round_that_a_running_node_saw_replaced_is_a_violation(tmp_path):
@@ -53,7 +54,7 @@ def test_a_decided_round_that_a_running_node_saw_replaced_is_a_violation(tmp_pat
     last = before[2].pop()
     after[2] = [*before[2], *(event | {"mono": last["mono"] + event["mono"]} for event in after[2][1:])]
     before[2] = []
-    assert "violates majority" in verify(tmp_path, before, after, code=1)
+    assert "majority" in list_failed_rules(verify(tmp_path, before, after, code=1))
 
 
 def test_journals_that_lack_the_end_of_the_file_do_not_excuse_it(tmp_path):
@@ -61,4 +62,6 @@ def test_journals_that_lack_the_end_of_the_file_do_not_excuse_it(tmp_path):
     write(tmp_path, 0, made, len(made))
     (tmp_path / "votes.log").write_bytes(b"".join(encode(event) for log in make_logs(GIVEN_UP).values() for event in log))
     write_output(tmp_path, file_of(ROUNDS))
-    assert "violates majority" in votesync(tmp_path, "verify", "output.txt", "--votes=votes.log", "--journals=.", code=1).stdout
+    assert "majority" in list_failed_rules(
+        votesync(tmp_path, "verify", "output.txt", "--votes=votes.log", "--journals=.", code=1).stdout
+    )

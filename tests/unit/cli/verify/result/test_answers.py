@@ -36,7 +36,7 @@ SLOW = ChaosFacts("finished", "delay", 3, findings=(on_writers(Code.PASSED, "no 
 TWO_WRITERS = replace(SLOW, findings=(on_writers(Code.TWO_WRITERS, "b came too"),), is_cut_short=True)
 SHORT = replace(SLOW, findings=(on_writers(Code.TOO_LITTLE_LOAD, "only 1 write could be tested"),))
 HANG = replace(SLOW, ending="stalled")
-RESTARTED = {"service_findings": [on_run(Code.RESTART, "a was started again")]}
+RESTARTED = {"service_findings": [(on_run(Code.RESTART, "a was started again"), None)]}
 SECTIONS = Verdict("one-writer", Status.PASS, "")
 LETTERS = {"yes": "y", "no": "n", "probably not": "p", "not tested": "-"}
 # The answers are in the order of the questions: it runs, every message, one writer, earliest first, the format.
@@ -51,8 +51,8 @@ ANSWERS = {
         "INCONCLUSIVE still-running",
     ),
     "a deadlock before any write": (make_report(**EMPTY, rounds=0), FINISHED, {}, "-----", "INCONCLUSIVE empty-file"),
-    "the user has killed a node": (CORRECT, STALLED._replace(stopped_nodes=["node1"]), {}, "---yy", "INCONCLUSIVE stopped"),
-    "the nodes were stopped after the run": (CORRECT, FINISHED._replace(stopped_nodes=["node1"]), {}, "yy-yy", "PASS passed"),
+    "the user has killed a node": (CORRECT, STALLED, {"down_nodes": "node1 was killed"}, "---yy", "INCONCLUSIVE stopped"),
+    "the nodes were stopped after the run": (CORRECT, FINISHED, {"down_nodes": "node1 was killed"}, "yy-yy", "PASS passed"),
     "a correct solution with slow nodes": (CORRECT, FINISHED, {"chaos": SLOW}, "yyyyy", "PASS passed"),
     "a correct lock": (LOCK, FINISHED, {}, "yy--y", "PASS passed"),
     "a correct lock with slow nodes": (LOCK, FINISHED, {"chaos": SLOW}, "yyy-y", "PASS passed"),

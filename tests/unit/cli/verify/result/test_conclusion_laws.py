@@ -58,7 +58,7 @@ FILES = vary(
 )
 STATES = vary(
     FINISHED,
-    **{name: [["a"]] for name in ("running_clients", "stopped_clients", "stopped_nodes")},
+    **{name: [["a"]] for name in ("running_clients", "stopped_clients")},
     finished_clients=[[]],
     unanswered=[1],
     stalled_seconds=[20.0],
@@ -84,7 +84,8 @@ REQUESTS = vary(
     expected_messages=[4, 20],
     earlier_count=[1],
     turns=[TurnCount(20), TurnCount(3, is_rewritten=True, is_complete=True)],
-    service_findings=[[CRASH], [on_run(Code.RESTART, "a was started again")]],
+    service_findings=[[(CRASH, None)], [(on_run(Code.RESTART, "a was started again"), None)]],
+    down_nodes=["a was killed"],
 )
 
 
@@ -106,7 +107,7 @@ def make_full_report(facts):
 
 
 def find_step(facts):
-    return judge_run(facts, list_steps(facts, RECORDED, Request(), repair="", is_restarted=False)).next_step
+    return judge_run(facts, list_steps(facts, RECORDED, Request(), repair="")).next_step
 
 
 def copy_as_json(value):
@@ -123,19 +124,23 @@ def test_the_first_row_of_the_table_that_applies_gives_the_result(findings, need
 
 @settings(max_examples=1000)
 @given(FACTS)
-@example(RunFacts(CORRECT, FINISHED, [CRASH], untested_code="It is old."))
-@example(RunFacts(CORRECT._replace(is_gone=True), FINISHED, [CRASH]))
+@example(RunFacts(CORRECT, FINISHED, [(CRASH, None)], untested_code="It is old."))
+@example(RunFacts(CORRECT._replace(is_gone=True), FINISHED, [(CRASH, None)]))
 def test_exit_code_0_stands_beside_no_crash_hang_doubt_or_no(facts):
     report = make_full_report(facts)
     totals = copy_as_json(list(report.to_json()))[-1]
-    seen = [*facts.service_findings, *(finding for test in facts.tests for finding in test.findings)]
+    seen = [
+        *(finding for finding, _ in facts.service_findings),
+        *(finding for test in facts.tests for finding in test.findings),
+    ]
     replies = {row["answer"] for row in (*totals["answers"], *totals["findings"])}
     assert report.exit_code == EXIT_CODES[totals["verdict"]]
     assert (report.exit_code == 1) == ("no" in replies)
     if facts.may_be_stale or "probably not" in {*replies, *(finding.answer for finding in seen)}:
         assert report.exit_code != 0
+    is_excused = any(test.has_repeated_clients for test in facts.tests)  # then the failures that it has seen are doubts
     if facts.file.broken_rules or any(finding.answer == "no" for finding in seen):
-        assert report.exit_code == 1
+        assert report.exit_code in ((1, 3) if is_excused and not facts.file.broken_rules else (1,))
 
 
 @settings(max_examples=500)
@@ -167,6 +172,26 @@ def test_a_suggested_number_of_messages_gives_a_pass(facts):
     step = find_step(facts)
     if step.startswith("If ") and ", run:" in step:
         assert judge_run(facts._replace(expected_messages=int(step.split()[-1]))).result == "PASS"
+
+
+@settings(max_examples=500)
+@given(FACTS)
+def test_a_fail_has_a_next_step(facts):
+    assert judge_run(facts).result != "FAIL" or "votesync " in find_step(facts)
+
+
+@settings(max_examples=500)
+@given(FACTS)
+def test_a_pass_is_one_short_line(facts):
+    conclusion = judge_run(facts)
+    assert conclusion.result != "PASS" or len(conclusion.sentence.split()) <= 20
+
+
+@settings(max_examples=500)
+@given(FACTS)
+def test_no_hang_is_proven_now_while_a_node_of_the_user_is_down(facts):
+    down = facts._replace(may_be_custom=True, down_nodes="a was killed", tests=(), is_test=False, file_states=())
+    assert judge_run(down).reason not in (Code.HANG, Code.MISSING_MESSAGES)
 
 
 @settings(max_examples=500)

@@ -43,16 +43,17 @@ WHOLE = make_report(FRAMED, PASSED, NO_LOSS, ONE_WRITER, AGREED)
 
 
 def decide(report, state, **facts):
-    """Return the result with its reason, and the sentence."""
+    """Return the result with its reason, and the result's line below the answers."""
     conclusion = conclude(report, state, **facts)
-    return f"{conclusion.result} {conclusion.reason}", conclusion.sentence
+    said = [answer.evidence + "." for answer in conclusion.answers if not facts.get("is_only_text")]
+    return f"{conclusion.result} {conclusion.reason}", "\n".join([*said, conclusion.sentence])
 
 
 # A run of votesync's own nodes, and its result without and with --strict.
 OWN_NODES = {
     "all rules pass": (WHOLE, FINISHED, {}, "PASS passed", "PASS passed"),
     "clients still send": (WHOLE, RUNNING, {}, "PASS passed", "PASS passed"),
-    "the user has killed a node": (WHOLE, RunState(stopped_nodes=["a"]), {}, "PASS passed", "PASS passed"),
+    "the user has killed a node": (WHOLE, RunState(), {"down_nodes": "a was killed"}, "PASS passed", "PASS passed"),
     "the clients keep no history": (
         make_report(FRAMED, PASSED, NO_HISTORY, ONE_WRITER, AGREED),
         RunState(),
@@ -89,12 +90,13 @@ def test_the_result_for_votesyncs_own_nodes(report, state, facts, usual, strict)
 def test_a_file_outside_a_project_passes_by_its_format_and_says_so():
     assert decide(make_report(), RunState(), is_only_text=True) == (
         "PASS passed",
-        "PASS: the file has only messages and separators, but only the text was checked.",
+        "PASS: 4 messages; 1 rule holds, but only the text was checked.",
     )
 
 
 def test_a_file_of_older_code_does_not_pass_the_current_code():
-    assert decide(WHOLE, FINISHED, untested_code="It is old.") == ("INCONCLUSIVE old-code", "INCONCLUSIVE: it is old.")
+    conclusion = conclude(WHOLE, FINISHED, untested_code="It is old.")
+    assert (conclusion.reason, conclusion.sentence) == ("old-code", "INCONCLUSIVE: it is old.")
 
 
 HANG = "FAIL: the run hangs: nothing was written for 20s"
@@ -218,9 +220,9 @@ def test_a_calm_check_does_not_count_the_turns_at_a_file_that_may_be_rewritten(l
 
 
 def test_a_pass_does_not_say_that_nothing_has_crashed_if_a_node_of_the_user_was_killed():
-    state = SERVERS._replace(stopped_nodes=["b"])
-    _, sentence = decide(OWN_FILE, state, expected_messages=24, last_test=TESTED)
-    assert sentence.startswith("PASS: the nodes wrote 24 lines, and b was killed or stopped;")
+    found, said = decide(OWN_FILE, SERVERS, expected_messages=24, last_test=TESTED, down_nodes="b was killed or stopped")
+    assert found == "PASS passed"
+    assert said.startswith("the nodes wrote 24 lines, and b was killed or stopped.")
 
 
 LATE_ERROR = RunState(needs_no_clients=True, idle_nodes=[IdleNode("b", "", ["KeyError: 1"], 20.0)], written_at=30.0)
@@ -402,8 +404,8 @@ def list_parts(verdict, state, is_built_in, *, has_failed_start=False, **fields)
 
 
 TEXTS = {
-    "built-in nodes pass": (PASSED, FINISHED, True, {}, "rules note caveat file step"),
-    "built-in nodes fail": (FAILED, FINISHED, True, {}, "rules cause note caveat file step"),
+    "built-in nodes pass": (PASSED, FINISHED, True, {}, "rules note caveat step"),
+    "built-in nodes fail": (FAILED, FINISHED, True, {}, "rules cause note caveat step"),
     "built-in nodes have written nothing": (PASSED, FINISHED, True, EMPTY, "note step"),
     "a student's nodes pass": (PASSED, FINISHED, False, {}, "note answers step"),
     "a student's nodes fail": (FAILED, FINISHED, False, {}, "file cause note answers step"),
@@ -436,7 +438,7 @@ REPAIRS = FileRepair(1e9, 0, 0, 5), FileRepair(1e9, 1, 0, 5, "kept.txt")
 
 
 def test_a_failure_shows_only_the_latest_repair():
-    *_, earlier, latest, kept, _ = add_result(make_report(FAILED, repairs=REPAIRS)).details
+    *_, earlier, latest, kept = add_result(make_report(FAILED, repairs=REPAIRS)).details
     assert earlier == "Not shown: 1 earlier repair (see --json)."
     assert latest.startswith("Node 1 found the file damaged at 2001-09-")
     assert kept == "  What it replaced is in kept.txt."
@@ -444,4 +446,4 @@ def test_a_failure_shows_only_the_latest_repair():
 
 def test_a_pass_does_not_hide_a_repair():
     passed = add_result(make_report(PASSED, replace(PASSED, rule="copies"), repairs=REPAIRS))
-    assert passed.details[-3].startswith("Node 1 found its copy damaged")
+    assert passed.details[-2].startswith("Node 1 found its copy damaged")

@@ -3,6 +3,7 @@
 import pytest
 
 from node_runtime.protocol.blocks import SEPARATOR, render_block
+from tests.support.rules import list_failed_rules
 from tests.support.verify_builders import blocks, closed_round, failed_rules, file_of, good_rounds, report, verdicts
 from votesync_cli.verify.verdict import Status
 from votesync_cli.views.page import render_page_text as text_of
@@ -114,7 +115,7 @@ def test_the_text_shows_line_numbers_and_blocks(tmp_path):
     text = text_of(report(tmp_path, closed_round((0, "a", 9, "1"), (1, "b", 5, "1"))).page)
     assert "  1 | Container 0 \n" in text
     assert "  4 | Mensagem: client b time: 5 - message: 1" in text
-    assert "violates order" in text
+    assert "order" in list_failed_rules(text)
 
 
 def test_json_has_one_line_per_rule_and_a_summary(tmp_path):
