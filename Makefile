@@ -145,7 +145,7 @@ long-tests: $(SERVERS) ## Run the tests marked as long
 docker-suite: $(TESTS) ## Run all Docker tests as an ordinary user on a current Docker, or on another engine: ON=podman
 	@$(BIN)/python -m tests.engines suite $(or $(ON),docker)
 
-solutions: $(TESTS) ## Measure how many wrong solutions of the assignment fail with slow nodes; needs Docker
+solutions: $(TESTS) ## Measure how many wrong solutions of the assignment fail `votesync test`; needs Docker
 	@$(BIN)/python -m tests.solutions --jobs $(JOBS)
 
 crashes: $(TESTS) ## Kill a node at every write, sync and rename of a run, fail its disk there, damage every record

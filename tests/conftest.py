@@ -99,3 +99,12 @@ def _separate_inner_pytest(tmp_path_factory):
     with tempfile.TemporaryDirectory() as root, pytest.MonkeyPatch.context() as patch:
         patch.setenv("PYTEST_DEBUG_TEMPROOT", root)
         yield
+
+
+@pytest.fixture
+def current_compose(monkeypatch):
+    """Lets votesync find a Compose 2 or later, also on a machine whose own is older."""
+    from tests.compose.real import require_compose
+
+    if directory := os.path.dirname(require_compose()[0]):
+        monkeypatch.setenv("PATH", directory, prepend=os.pathsep)

@@ -145,12 +145,17 @@ class ChaosRun:
         return "pause" if self.only_pauses else "fault"
 
     @property
+    def has_histories(self) -> bool:
+        """Whether the clients' histories show the load."""
+        return has_histories(self.project)
+
+    @property
     def controls_clients(self) -> bool:
         """Whether this run starts each client again that ends, and stops the clients before it checks the file.
 
         A client without a history counts from its first message again, and a correct node may not survive that, or a stop.
         """
-        return self.project.node_kind.is_built_in or not self.only_pauses or has_histories(self.project)
+        return self.project.node_kind.is_built_in or not self.only_pauses or self.has_histories
 
     def stops_clients(self, ending: Ending) -> bool:
         """Return whether the run ends by stopping the clients.
@@ -244,7 +249,7 @@ class ChaosRun:
     def gather_facts(self, ending: Ending, under_load: int) -> ChaosFacts:
         """Return what this run has done. Histories show that so many faults were `under_load`; otherwise the file does."""
         facts = ChaosFacts(ending, self.noun, under_load, began_at=self.growth.times[0], controls_clients=self.controls_clients)
-        if has_histories(self.project):
+        if self.has_histories:
             return facts
         tested = self._count_tested_faults()
         return replace(
@@ -273,7 +278,7 @@ class ChaosRun:
         return bool(facts.tested and (facts.ending == "stalled" or facts.lagging_clients) and not may_be_whole)
 
     def _find_missing_load(self, facts: ChaosFacts, file: FileFacts, minimum: int) -> Gap | None:
-        if has_histories(self.project):
+        if self.has_histories:
             return None
         earlier = self.growth.count_by_client(0, self.growth.sizes[0])
         by_client = [max(0, count - earlier[name]) for name, count in file.by_client.items()]

@@ -25,6 +25,7 @@ COMMANDS = {
     "up": ("commands.up", "Create and start a cluster"),
     "tail": ("commands.tail", "Show votes as they happen"),
     "verify": ("commands.verify", "Check that the shared file follows the rules"),
+    "test": ("commands.test", "Test your own nodes, on a copy of their project"),
     "down": ("commands.down", "Stop and remove a cluster"),
     "status": ("commands.status", "Show the role, term and progress of each node"),
     "ps": ("commands.ps", "List services"),
@@ -63,7 +64,7 @@ COMMANDS = {
 # The sections of `votesync --help`. It explains the commands that a newcomer needs, and lists the others by name.
 EXPLAINED_COMMANDS = {
     "Main commands": ("up", "tail", "verify"),
-    "Next steps": ("live", "send", "status", "kill", "start", "down"),
+    "Next steps": ("test", "live", "send", "status", "kill", "start", "down"),
 }
 OTHER_COMMANDS_BY_TASK = {
     "Watch": ("top", "who", "ps", "wait", "file"),

@@ -16,7 +16,7 @@ from votesync_cli.evidence.reading.custom import read_custom_run
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.evidence import ROUND_END_WAIT_SECONDS, EvidenceOverrides, RunEvidence, name_runs
 from votesync_cli.evidence.reading.finders import open_run_evidence
-from votesync_cli.evidence.reading.locate import find_evidence_source, find_report_directory
+from votesync_cli.evidence.reading.locate import find_evidence_source, find_report_directory, find_test_run
 from votesync_cli.evidence.reading.own_lines import read_own_lines
 from votesync_cli.evidence.reading.stall import describe_stall
 from votesync_cli.evidence.reading.voting import logs_votes
@@ -72,6 +72,7 @@ def report(
       votesync report --run latest    the last recorded run
     """
     overrides = EvidenceOverrides(history, votes).validated()
+    run = run or (None if history or votes else find_test_run(global_options))
     subject = find_evidence_source(global_options, run, needs_votes=votes is None, gives_verdict=True)
     project = read_project(global_options) if run is None and isinstance(subject, Path) else subject  # as after `down`
     hosts = check_hosts_file(global_options, project) if isinstance(project, ComposeProject) else HostsFile()

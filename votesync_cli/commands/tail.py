@@ -9,7 +9,7 @@ from node_runtime.protocol.events import EVENT_TYPES
 from votesync_cli.commands import completions
 from votesync_cli.commands.options import RunOption, parse_point_in_time
 from votesync_cli.errors import UsageError, nearest
-from votesync_cli.evidence.reading.locate import open_vote_source
+from votesync_cli.evidence.reading.locate import find_test_run, open_vote_source
 from votesync_cli.evidence.votelog.events import CLUSTER_EVENT_KINDS
 from votesync_cli.evidence.votelog.rounds import ROUND
 from votesync_cli.evidence.votelog.stream import Selection
@@ -80,7 +80,7 @@ def tail(
       votesync tail --event leader      the last elections, then new ones
       votesync tail --run latest        a recorded run
     """
-    with open_vote_source(global_options, run) as source:
+    with open_vote_source(global_options, run or find_test_run(global_options)) as source:
         selection = Selection(events=_parse_events(event or ()))
         keep = _parse_last(last, follow=follow)
         display = DisplayOptions(global_options, selection, keep, follow, dense, _parse_last(last, follow=False))

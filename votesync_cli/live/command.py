@@ -20,7 +20,7 @@ from votesync_cli.commands.options import ClusterOptions, RunOption
 from votesync_cli.commands.up import up
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.finders import open_run_evidence
-from votesync_cli.evidence.reading.locate import find_evidence_source
+from votesync_cli.evidence.reading.locate import find_evidence_source, find_test_run
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.live.guard import Guard
 from votesync_cli.live.run_page import LivePage, RunPage
@@ -70,7 +70,7 @@ def live(
             guest_url = network.build_guest_url(address or network.choose_address(network.list_adapters()), bound_port)
         guard = Guard(_list_host_names(guest_url), secrets.token_urlsafe(12), is_shared, time.monotonic)
         own_url = f"http://127.0.0.1:{bound_port}{guard.path}"
-        if run is not None:
+        if run := run or find_test_run(global_options):
             text = render_recorded_page(global_options, run)
             app = build_page_app(guard, lambda: text)
             on_exit = None

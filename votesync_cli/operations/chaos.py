@@ -147,9 +147,14 @@ def _gather_facts(
         *(on_run(Code.TOO_LITTLE_LOAD, doubt) for doubt in doubts),
         *run.list_findings(seen, file, evidence),
     )
-    seen = replace(seen, ends_within_round=evidence.may_be_custom and file.has_open_round)
-    end = Start.at(run_evidence.file, run_evidence.size)
-    return replace(seen, findings=findings, ended_at=time.time(), size=end.size, digest=end.digest)
+    return add_end_of_file(replace(seen, findings=findings), checked)
+
+
+def add_end_of_file(seen: ChaosFacts, checked: CheckedRun) -> ChaosFacts:
+    """Return the facts of a test with how the file has ended. Raises: OSError."""
+    end = Start.at(checked.run_evidence.file, checked.run_evidence.size)
+    is_open = checked.evidence.may_be_custom and summarize_file(checked.report).has_open_round
+    return replace(seen, ends_within_round=is_open, ended_at=time.time(), size=end.size, digest=end.digest)
 
 
 def _describe_run(

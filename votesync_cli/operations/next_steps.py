@@ -28,6 +28,7 @@ class Request(NamedTuple):
     run: str = ""  # the value of --run
     can_advise: bool = True  # commands that are suggested would work
     is_read_only: bool = False  # nothing is stored with the run
+    command: str = ""  # that of `test`, which has seen the whole run, so that it is judged as it stands
 
 
 def list_steps(
@@ -41,6 +42,9 @@ def list_steps(
         advice = f"To check the whole run, run {format_command('verify')} in the directory of its project."
         return dict.fromkeys(_STEPS, advice) | {Step.REPAIR: repair or advice}
     project = run_evidence.project
+    if project is None and run_evidence.run and run_evidence.run.is_of_test:
+        option = f" --messages {facts.expected_messages}" if facts.expected_messages else ""
+        return dict.fromkeys(_STEPS, _format_step("To test again:", [f"test{option}"]))
     check = _format_check(facts, facts.expected_messages)
     again = format_next_step("\nThen check again:", check) if facts.is_strict or facts.expected_messages else ""
     start = _advise_on_new_run(run_evidence)
@@ -48,7 +52,7 @@ def list_steps(
     steps = dict.fromkeys(_STEPS, start + again) | {Step.FIX: fix, Step.FIND_HANG: fix, Step.REPAIR: repair or fix}
     if not (repair or facts.may_be_custom):  # a new run would continue the file
         steps[Step.REPAIR] = _format_step("To move the file and the journals aside, and start over:", ["down", "up --fresh"])
-    steps[Step.COUNT] = advise_on_count(facts, request.run)
+    steps[Step.COUNT] = advise_on_count(facts, request)
     steps[Step.LOOK] = _format_step("To see why, run:", ["status"]) + again
     if project:
         steps[Step.WRITE] = (cause or _advise_on_empty_file(run_evidence, project)) + again
@@ -70,14 +74,14 @@ def list_steps(
     return steps
 
 
-def advise_on_count(facts: RunFacts, run: str = "") -> str:
+def advise_on_count(facts: RunFacts, request: Request) -> str:
     """Return the command that names the number of messages that there are, if the file has stopped; otherwise ""."""
     count = count_added(facts)
     state = facts.state
     goes_on = (
         not has_run_ended(facts) if facts.chaos else state.running_clients or (state.may_write and not state.finished_clients)
     )
-    has_stopped = state.idle_nodes or state.stalled_seconds or state.is_past or not goes_on
+    has_stopped = request.command or state.idle_nodes or state.stalled_seconds or state.is_past or not goes_on
     if count.number <= facts.expected_messages or not (has_stopped and count.has_known_unit):
         return ""
     if judge_run(facts._replace(expected_messages=count.number)).result is not Result.PASS:  # something else is missing too
@@ -87,7 +91,8 @@ def advise_on_count(facts: RunFacts, run: str = "") -> str:
         condition = f"If {count.number:,} is the right number"
     elif facts.file.may_have_gaps:  # a gap in the numbers may be a real loss, so the user has to know the count from elsewhere
         condition = f"If your clients have sent exactly {count.number:,}"
-    return format_next_step(f"{condition}, run:", _format_check(facts, count.number, run))
+    test = f"{request.command.replace(f' --messages {facts.expected_messages}', '')} --messages {count.number}"
+    return format_next_step(f"{condition}, run:", test if request.command else _format_check(facts, count.number, request.run))
 
 
 def _format_check(facts: RunFacts, messages: int, run: str = "") -> str:

@@ -104,7 +104,8 @@ def _gather_facts(
     last_test = tests[-1] if tests and (is_test or not _has_start_since(tests[-1], run_evidence.services)) else None
     is_as_tested = bool(tests) and (tests[-1].size, tests[-1].digest) == (seen.file_state.size, seen.file_state.digest)
     chaos = None
-    if last_test and (is_test or (evidence.may_be_custom and _has_ended_run(last_test, is_as_tested=is_as_tested))):
+    has_ended_run = last_test and evidence.may_be_custom and _has_ended_run(last_test, is_as_tested=is_as_tested)
+    if (is_test and not request.command) or has_ended_run:
         chaos = last_test
     turns = next((test.turns for test in reversed(tests) if test.turns.seen), TurnCount())
     file = _gather_file(checked, chaos)

@@ -11,7 +11,6 @@ import pytest
 from tests.e2e.docker.docker_cluster import docker
 from tests.support.cli import ROOT
 from tests.support.ports import free_port
-from votesync_cli.support.programs import find_compose
 
 # All students use the same names and port. votesync gives `store` no role. Git has dropped the empty folder `logs`.
 COMPOSE = """
@@ -54,10 +53,8 @@ END = "#" * 56 + "\n"
 
 
 @pytest.fixture
-def submit(tmp_path, base_image):
+def submit(tmp_path, base_image, current_compose):
     """Hands in a project whose node writes a text and sends an answer. It comes with a correct output.txt."""
-    if not find_compose()[0]:
-        pytest.skip("Docker Compose is not installed")
     name = f"vst{os.getpid()}-class"
     compose = COMPOSE.format(name=name, port=free_port(), base_image=base_image)
 
@@ -121,5 +118,5 @@ def test_no_project_disturbs_the_next(tmp_path, submit):
     assert [table["reason"][student] for student in ("al", "bo", "di")] == ["hang", "broken-rule", "failed-start"], feedback
     assert [student for student, outcome in table["under_pauses"].items() if outcome] == ["al", "bo", "cy", "ed"], feedback
     assert (table["under_pauses"]["cy"], table["under_pauses"]["ed"]) == ("INCONCLUSIVE", "INCONCLUSIVE"), feedback
-    assert "$ votesync chaos --kinds slow --seed 1" in (tmp_path / "results/ed/transcript.txt").read_text("utf-8")
+    assert "slow run 2: " in (tmp_path / "results/ed/transcript.txt").read_text("utf-8")
     assert code == 0

@@ -89,6 +89,20 @@ def find_evidence_source(
     return _prefer_last_run(global_options, project, gives_verdict=gives_verdict) if needs_votes else project
 
 
+def find_test_run(global_options: GlobalOptions) -> Path | None:
+    """Return the run that has decided the last `test`, and say so, unless the project itself has been started since."""
+    sources = compose_sources(global_options)
+    last = store.latest_run(find_runs_directory(sources))
+    if last is None or not last.is_of_test:
+        return None
+    with suppress_and_log(VotesyncError), contextlib.closing(selection.connect_docker()) as engine:
+        services = engine.observe(load_selected_project(sources, global_options.project))
+        if any(each.commanded_at > last.started.timestamp() for each in services):
+            return None
+    print_progress(f"Reading run {last.name} of the last `votesync test`.")
+    return relative_to_cwd(last.path)
+
+
 def _prefer_last_run(global_options: GlobalOptions, project: ComposeProject, *, gives_verdict: bool) -> EvidenceSource:
     """Return the last run if it can stand for a cluster that is gone, and say so. Otherwise return the project."""
     last = _find_covering_run(project) if gives_verdict else _find_last_run(project)

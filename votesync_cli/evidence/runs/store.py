@@ -12,6 +12,7 @@ import itertools
 import json
 import os
 import re
+import zlib
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import asdict, dataclass, field, fields, replace
 from datetime import UTC, datetime
@@ -129,6 +130,11 @@ class Run:
     def name(self) -> str:
         """The directory's name."""
         return self.path.name
+
+    @property
+    def is_of_test(self) -> bool:
+        """Whether `test` has recorded it, from a copy of the project."""
+        return bool(re.search(r"-test-[0-9a-f]{8}$", self.project))
 
     @property
     def state(self) -> str:
@@ -254,6 +260,11 @@ def _list_run_names(runs: Path) -> list[str]:
         log_suppressed_error()
         return []
     return sorted(names, key=lambda name: (_read_position(runs / name), len(name), name))
+
+
+def name_test_project(name: str, directory: Path) -> str:
+    """Return the name of the project under which `test` runs copies of this one, and records their runs."""
+    return f"{name[:30]}-test-{zlib.crc32(bytes(directory.resolve())):08x}"
 
 
 def project_runs(project: ComposeProject) -> list[Run]:

@@ -104,6 +104,8 @@ def _choose_needs(facts: RunFacts) -> set[Question]:
         needs = {Question.FORMAT}
     elif facts.file.has_own_format or (facts.is_test and facts.tests[-1].delays_writes):
         needs = {Question.RUNS, Question.WRITERS}
+    if facts.is_test and not (facts.chaos or facts.tests[-1].delays_writes):  # the calm run of `test`, which slow ones follow
+        needs.discard(Question.WRITERS)
     is_only_counted = facts.file.has_own_format and count_added(facts).number == facts.expected_messages
     return needs | {Question.MESSAGES} if facts.expected_messages and not is_only_counted else needs
 

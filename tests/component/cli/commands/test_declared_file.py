@@ -2,14 +2,12 @@
 
 import json
 import os
-import runpy
 from dataclasses import replace
-from threading import Event
 
 import pytest
 import yaml
 
-from tests.support.cli import ROOT, votesync
+from tests.support.cli import votesync
 from tests.support.printing_nodes import open_nodes
 from tests.support.verify_builders import file_of, good_rounds, write_histories
 from votesync_cli.cluster.deploy.composed_steps import list_changes
@@ -363,18 +361,6 @@ def test_the_slow_test_passes_nodes_that_need_not_exit(lab, ending, writes, expe
     test = ChaosFacts(ending, "delay", writes, findings=(writers,), delays_writes=True, turns=TurnCount(writes))
     conclusion = conclude_run(check_run(find_project_evidence(lab.project, lab)), Request(expected), test=test).conclusion
     assert (conclusion.result.exit_code, conclusion.reason) == (code, reason)
-
-
-@pytest.mark.parametrize(
-    ("name", "teachers", "expected"),
-    [("data/a", None, "data/a"), ("data/a", "data/b", "data/b"), ("../a", None, "shared_data/output.txt")],
-)
-def test_the_script_for_a_class_uses_a_declared_file_only_inside_the_project(tmp_path, monkeypatch, name, teachers, expected):
-    write_project(tmp_path, name=name)
-    if teachers:
-        monkeypatch.setenv("VOTESYNC_OUTPUT", teachers)
-    project = runpy.run_path(str(ROOT / "examples/check_projects.py"))["Project"](tmp_path, "lab", Event(), [])
-    assert project.output == tmp_path / expected
 
 
 def test_report_calls_a_missing_file_by_its_own_name(lab):

@@ -1,15 +1,14 @@
-"""examples/check_projects.py repeats the results of `verify` and `chaos` in its table and its feedback."""
+"""examples/check_projects.py repeats the results of `votesync test` in its table and its feedback."""
 
+import os
 import runpy
-import subprocess
-import sys
-from threading import Event
 
 import pytest
 
-from tests.support.cli import ROOT, votesync
-from votesync_cli.verify.decision import TITLES, NodeRow, decide
-from votesync_cli.verify.finding import Code, Finding, Question, Reply
+from tests.support.cli import ROOT
+from votesync_cli.errors import UsageError
+from votesync_cli.verify.decision import decide
+from votesync_cli.verify.finding import Code, Finding, Question, Reply, Step
 
 SCRIPT = runpy.run_path(str(ROOT / "examples/check_projects.py"))
 Run = SCRIPT["Run"]
@@ -22,25 +21,22 @@ TOO_FEW_WRITES = Finding(Question.WRITERS, Code.TOO_LITTLE_LOAD, "only 1 write c
 LOSS = Finding(Question.MESSAGES, Code.MISSING_MESSAGES, "the nodes wrote 29 messages, and 30 were expected")
 
 
-def build_run(findings, needs, command, idle_nodes=()):
+def build_run(findings, needs, command):
     """Return a run in which each question without a finding has the answer yes."""
     passes = [Finding(question, Code.PASSED, "it holds") for question in Question]
-    row = decide([*findings, *passes], needs)._replace(idle_nodes=idle_nodes).to_json()
-    return Run(row, list(SCRIPT["list_details"](row)), command)
+    return Run(decide([*findings, *passes], needs, dict.fromkeys(Step, f"To repeat this run:\n  {command}")).to_json())
 
 
-def calm_run(*findings, idle_nodes=()):
-    return build_run([*findings, UNTESTED_LOCK], [Question.RUNS, Question.MESSAGES], "votesync verify", idle_nodes)
+def calm_run(*findings):
+    return build_run([*findings, UNTESTED_LOCK], [Question.RUNS, Question.MESSAGES], "votesync test")
 
 
 def slow_run(*findings):
-    return build_run(findings, [Question.RUNS, Question.WRITERS], "votesync chaos")
+    return build_run(findings, [Question.RUNS, Question.WRITERS], "votesync test --seed 1")
 
 
 def failed_start(error):
-    return calm_run(Finding(Question.RUNS, Code.FAILED_START, "it failed"))._replace(
-        details=[error], command="votesync up --fresh"
-    )
+    return calm_run(Finding(Question.RUNS, Code.FAILED_START, "it failed"))._replace(details=[error])
 
 
 def write_feedback(directory, calm, slow=None):
@@ -50,7 +46,7 @@ def write_feedback(directory, calm, slow=None):
 
 
 def test_the_script_has_the_questions_and_the_answers_of_verify():
-    assert list(SCRIPT["QUESTIONS"].items()) == list(TITLES.items())
+    assert SCRIPT["COLUMNS"][-5:] == ("keeps_running", "every_message", "one_writer", "earliest_first", "format")
     assert set(SCRIPT["ANSWERS"]) == set(Reply)
 
 
@@ -104,26 +100,11 @@ def test_the_feedback_has_the_failures_of_both_runs_and_both_commands(tmp_path):
     lines = write_feedback(tmp_path, calm_run(UNSORTED), slow_run(TWO_WRITERS))[1].splitlines()
     assert "Earliest time first? No: a round is not sorted." in lines
     assert "One writer at a time? No: with slow nodes, b wrote too." in lines
-    assert [line for line in lines if line.startswith("  votesync")] == ["  votesync verify", "  votesync chaos"]
-
-
-def test_a_hang_shows_the_last_line_of_each_node(tmp_path):
-    calm = calm_run(LOSS, idle_nodes=[NodeRow("a", "", "waiting for b"), NodeRow("b", "", "")])
-    assert "has printed:\n  a | waiting for b\n  b | (nothing)\n" in write_feedback(tmp_path, calm)[1]
-
-
-def test_the_table_has_the_result_that_verify_has_printed(tmp_path):
-    messages = "".join(f"Container 0\nMensagem: client {n} time: {time} - message: 1\n" for n, time in enumerate((200, 100)))
-    (tmp_path / "output.txt").write_text(f"{messages}{'#' * 56}\n", "utf-8")
-    row = SCRIPT["read_result"](votesync(tmp_path, "verify", "output.txt", "--json", code=1))
-    cells, feedback = write_feedback(tmp_path, Run(row))
-    assert (cells["outcome"], cells["reason"], cells["messages"]) == ("FAIL", "broken-rule", 2)
-    assert feedback.startswith("FAIL: a round is not sorted by timestamp.\n")
+    assert [line for line in lines if line.startswith("  votesync")] == ["  votesync test", "  votesync test --seed 1"]
 
 
 def test_the_feedback_has_the_output_of_a_failed_build_as_text(tmp_path):
-    stderr = "Step 2/2: RUN make\n  build | \x1b[31merror\x1b[0m: no `;`\x1b[2J\nvotesync: The build failed.\nSee above.\n"
-    error = SCRIPT["quote_error"](subprocess.CompletedProcess([], 4, "", stderr))
+    error = "  build | \x1b[31merror\x1b[0m: no `;`\x1b[2J\nThe build failed.\nSee above."
     cells, feedback = write_feedback(tmp_path, failed_start(error))
     assert (cells["outcome"], cells["reason"], cells["keeps_running"]) == ("FAIL", "failed-start", "no")
     assert "  build | error: no `;`\\x1b[2J\nThe build failed.\nSee above.\n" in feedback
@@ -133,7 +114,7 @@ def test_a_long_error_keeps_its_beginning_and_its_end(tmp_path):
     error = "\n".join(["The build has failed.", *["step " * 50] * 40, "No such package."])
     lines = write_feedback(tmp_path, failed_start(error))[1].splitlines()
     assert len(lines) == 52
-    assert {"The build has failed.", "No such package.", "  votesync up --fresh"} <= set(lines)
+    assert {"The build has failed.", "No such package.", "  votesync test"} <= set(lines)
 
 
 @pytest.mark.parametrize(("of_teacher", "image"), [("", "python:3.15-slim"), ("teachers", "teachers")])
@@ -142,11 +123,15 @@ def test_a_submission_does_not_choose_the_image_that_holds_the_lease(tmp_path, m
     if not of_teacher:
         monkeypatch.delenv("VOTESYNC_BASE_IMAGE")
     (tmp_path / ".env").write_text("VOTESYNC_BASE_IMAGE=students\n", "utf-8")
-    project = SCRIPT["Project"](tmp_path, "class", Event(), [])
-    program = (
-        "from votesync_cli.cluster.engines.context import read_project; from votesync_cli.global_options import GlobalOptions;"
-        "print(read_project(GlobalOptions()).python_image)"
-    )
     node = "{image: any, volumes: ['./shared_data:/shared']}"
     (tmp_path / "compose.yml").write_text(f"services: {{a: {node}, b: {node}}}", "utf-8")
-    assert project.run([sys.executable, "-c", program], "").stdout.strip() == image
+
+    def refuse(project, _settings):
+        raise UsageError(project.python_image, "")
+
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(os, "environ", dict(os.environ))
+    monkeypatch.setitem(SCRIPT["run_project"].__globals__, "run_solution", refuse)
+    monkeypatch.setitem(SCRIPT["run_project"].__globals__, "read_config", dict)
+    calm, _ = SCRIPT["run_project"](tmp_path, tmp_path, None)
+    assert calm.row["sentence"].split()[-1] == image

@@ -1,0 +1,1 @@
+"""`votesync test`: runs copies of a solution, first calm and then slow."""
