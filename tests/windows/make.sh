@@ -45,6 +45,7 @@ if [[ ! -f $dir/ready || $root/pyproject.toml -nt $dir/ready ]]; then
     --platform win_amd64 --python-version "${version#python}" --only-binary=:all: "${needs[@]}" colorama pywin32 >/dev/null ||
     die "the packages for Windows could not be fetched"
 fi
+"$python" "$root/tests/windows/random_dll.py" "$dir/python/bcryptprimitives.dll"
 # The first start makes Wine's own files, and compiles the packages. Without pipes, this Python does not start.
 export WINEPREFIX=$dir/wine WINEDEBUG=-all
 wine "$dir/python/python.exe" -c 'import docker, rich, typer, yaml; print("ready")' </dev/null 2>&1 | grep -q ready ||

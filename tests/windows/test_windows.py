@@ -62,10 +62,8 @@ def prepare_source():
     atexit.register(shutil.rmtree, copy)
     for name in "node_runtime", "votesync", "votesync_cli", "templates", "tests/windows":
         shutil.copytree(ROOT / name, copy / name, ignore=shutil.ignore_patterns("__pycache__"))
-    for path in copy.rglob("*.py"):  # Wine cannot load cryptography, which only a cluster with TLS needs
-        path.write_bytes(
-            re.sub(rb"(?m)^lazy from cryptography.*\n|^lazy |^ +sys\.set_lazy_imports.*\n", b"", path.read_bytes())
-        )
+    for path in copy.rglob("*.py"):
+        path.write_bytes(re.sub(rb"(?m)^lazy |^ +sys\.set_lazy_imports.*\n", b"", path.read_bytes()))
     return copy
 
 
