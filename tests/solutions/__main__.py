@@ -10,12 +10,14 @@ from pathlib import Path
 from tests.support.solution_runs import measure
 
 HERE = Path(__file__).parent
-MESSAGES_OF_CLIENT = 50
+MESSAGES_OF_CLIENT = 20  # in place of 50, which take twice as long
 
 
 def copy_solution(name, directory):
     shutil.copytree(HERE / "common", directory)
     shutil.copytree(HERE / name, directory, dirs_exist_ok=True)
+    client = directory / "client.py"
+    client.write_text(client.read_text("utf-8").replace("range(50)", f"range({MESSAGES_OF_CLIENT})"), "utf-8")
     return MESSAGES_OF_CLIENT * (directory / "docker-compose.yml").read_text("utf-8").count("client.py")
 
 

@@ -43,7 +43,8 @@ def test(
     """
     words = ["test", f"--messages {messages}" if messages else "", f"--for {for_:g}s" if for_ != DEFAULT_SECONDS else ""]
     command = format_command_line(" ".join(filter(None, words)))
-    settings = Settings(messages, for_, 2 * secrets.randbelow(5000) if seed is None else seed, command, limit=max(120.0, for_))
+    limit = max(120.0, for_, 2.0 * (messages or 0))
+    settings = Settings(messages, for_, 2 * secrets.randbelow(5000) if seed is None else seed, command, limit=limit)
     outcomes: list[Outcome] = []
     with reserve_exit_code_for_fail(), contextlib.closing(run_solution(read_project(global_options), settings)) as running:
         for outcome in running:

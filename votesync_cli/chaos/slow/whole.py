@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from typing import Literal, NamedTuple
 
-from votesync_cli.chaos.slow.accesses import Arrived
+from votesync_cli.chaos.slow.accesses import Arrived, Done
 from votesync_cli.chaos.slow.machine import Action, BeginDelay, Progress, SlowTest
 from votesync_cli.chaos.slow.plan import Write
 from votesync_cli.chaos.slow.run import SlowRun
@@ -60,6 +60,12 @@ class WholeTest(SlowTest):
             quiet = min(quiet, self._now - self._deadline - LONGEST_FREEZE_S)
         is_done = progress.have_clients_ended and not self._expected
         return quiet > (min(STALL_SECONDS, self.style.idle) if is_done else self.style.idle)
+
+    def handle_event(self, now: float, event: Arrived | Done | Progress) -> list[Action]:
+        """Also hold the first write of a node that comes only after the time for delays."""
+        if isinstance(event, Arrived) and event.operation != "read" and self._seconds and event.node not in self.tested:
+            self._deadline = max(self._deadline, now + _CROSSED_WRITE_S)
+        return super().handle_event(now, event)
 
     def _note_progress(self, progress: Progress) -> None:
         super()._note_progress(progress)
