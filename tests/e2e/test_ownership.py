@@ -85,6 +85,7 @@ SILENT_COMMANDS = (
     ("backup", 2, 2),
     ("restore node.py", 1, 1),
     ("recover --yes", 2, 2),
+    ("test --for 0s", 2, 2),  # tests/e2e/docker/test_docker_test_command.py shows that a whole test changes nothing
     ("grade --scenario no-such", 2, 2),
     ("compare --scenario no-such", 2, 2),
 )

@@ -17,9 +17,11 @@ from votesync_cli.output.advice import format_command_line
 from votesync_cli.output.progress import show_status_line
 from votesync_cli.result import CommandResult, FileContent, plural
 from votesync_cli.verify.decision import Result
+from votesync_cli.verify.finding import Code
 
 DEFAULT_SECONDS = 25.0
 _SIGNS = {Result.PASS: "✓", Result.FAIL: "✗", Result.INCONCLUSIVE: "?"}
+_REASONS = {Code.OLD_CODE: "no write", Code.TOO_LITTLE_LOAD: "too few writes"}
 
 SeedOption = Annotated[int | None, typer.Option("--seed", metavar="N", help="Repeat the delays of an earlier run.")]
 LengthOption = Annotated[
@@ -38,8 +40,8 @@ def test(
     Your files and containers stay as they are. The exit code is 0 for PASS, 1 for FAIL and 3 for INCONCLUSIVE.
 
     Examples:
-      votesync test --messages 24             the nodes have to write 24 messages in all
-      votesync test --messages 24 --for 2m    try more delays
+      votesync test --messages 24            the nodes write 24 messages in all
+      votesync test --messages 24 --for 2m   try more delays
     """
     words = ["test", f"--messages {messages}" if messages else "", f"--for {for_:g}s" if for_ != DEFAULT_SECONDS else ""]
     command = format_command_line(" ".join(filter(None, words)))
@@ -58,7 +60,8 @@ def test(
 
 def _show_step(outcome: Outcome, *, is_plain: bool) -> CommandResult:
     result = outcome.conclusion.result
-    summary = outcome.summary if result is Result.PASS else outcome.conclusion.reason.replace("-", " ")
+    reason = outcome.conclusion.reason
+    summary = outcome.summary if result is Result.PASS else _REASONS.get(reason, reason.replace("-", " "))
     line = f"{result if is_plain else _SIGNS[result]} {outcome.title:<12} {summary:<20} {outcome.seconds:3.0f} s"
     row = {"run": outcome.title, "result": result, "reason": outcome.conclusion.reason, "seconds": round(outcome.seconds, 1)}
     return CommandResult([FileContent(line)], [{**row, **outcome.fields}])

@@ -43,8 +43,7 @@ def list_steps(
         return dict.fromkeys(_STEPS, advice) | {Step.REPAIR: repair or advice}
     project = run_evidence.project
     if project is None and run_evidence.run and run_evidence.run.is_of_test:
-        option = f" --messages {facts.expected_messages}" if facts.expected_messages else ""
-        return dict.fromkeys(_STEPS, _format_step("To test again:", [f"test{option}"]))
+        return dict.fromkeys(_STEPS, _advise_on_next_test(facts))
     check = _format_check(facts, facts.expected_messages)
     again = format_next_step("\nThen check again:", check) if facts.is_strict or facts.expected_messages else ""
     start = _advise_on_new_run(run_evidence)
@@ -61,15 +60,25 @@ def list_steps(
         steps[Step.WAIT] = format_next_step("Wait for the run, and check again:", format_command_line(wait), check)
     elif facts.may_be_stale:
         steps[Step.LOOK] = format_next_step("To check the run as it was recorded, run:", f"{check} --run latest")
-    if not facts.may_be_custom:
-        if facts.is_strict:  # a new run continues the file, whose old lines would lack the evidence again
-            is_writing = facts.state.running_clients and not facts.state.is_past
-            steps[Step.SLOW_TEST] = steps[Step.WAIT] if is_writing else _format_step(_NEW_FILE, ["down", "up --fresh"]) + again
-        return steps
+    if facts.may_be_custom:
+        return steps | _list_test_steps(facts, run_evidence, again)
+    if facts.is_strict:  # a new run continues the file, whose old lines would lack the evidence again
+        is_writing = facts.state.running_clients and not facts.state.is_past
+        steps[Step.SLOW_TEST] = steps[Step.WAIT] if is_writing else _format_step(_NEW_FILE, ["down", "up --fresh"]) + again
+    return steps
+
+
+def _advise_on_next_test(facts: RunFacts) -> str:
+    messages = facts.expected_messages or max(state.expected for state in facts.file_states)
+    return _format_step("To test again:", [f"test --messages {messages}" if messages else "test"])
+
+
+def _list_test_steps(facts: RunFacts, run_evidence: RunEvidence, again: str) -> dict[Step, str]:
+    """Return the steps that lead to the slow test of the user's nodes. The check is repeated with `again`."""
     slow_test = _list_slow_test(run_evidence, facts.expected_messages)
     title = "Test whether one node writes at a time:" if facts.file.has_own_format else "Test with slow nodes:"
-    steps[Step.TEST] = steps[Step.SLOW_TEST] = _format_step(title, slow_test) + (again if facts.is_strict else "")
-    if project and not any(part.run and part.run.chaos for part in run_evidence.file_history.parts):
+    steps = dict.fromkeys((Step.TEST, Step.SLOW_TEST), _format_step(title, slow_test) + (again if facts.is_strict else ""))
+    if run_evidence.project and not any(part.run and part.run.chaos for part in run_evidence.file_history.parts):
         steps[Step.TEST_MORE] = _format_step(f"The run was calm, so a wrong vote can pass by luck. {title}", slow_test)
     return steps
 

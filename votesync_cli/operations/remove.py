@@ -92,7 +92,8 @@ def remove_cluster(
     has_nodes = any(service.role == "node" for service in services)
     report_services(services, "waiting", "pending")
     if any(service.live_state in ACTIVE_STATES for service in services) or (services and project.needed_services):
-        with record_change(engine, project, services, [each.service for each in services]), guard(engine, project):
+        ending = [each.service for each in services]
+        with record_change(engine, project, services, ending, starts=False), guard(engine, project):
             stop_cluster(engine, project, services)
     run = None
     if record and has_nodes:

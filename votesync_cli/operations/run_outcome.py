@@ -7,7 +7,7 @@ from pathlib import Path
 
 from node_runtime.state_paths import StatePaths
 from votesync_cli.cluster.deploy.failures import has_crashed, has_ended, have_all_nodes_finished
-from votesync_cli.cluster.deploy.fates import Fate
+from votesync_cli.cluster.deploy.fates import Fate, Life
 from votesync_cli.cluster.engines.base import ServiceState
 from votesync_cli.cluster.engines.idle_clients import advise_on_sending
 from votesync_cli.cluster.project.file_set import has_same_content
@@ -54,6 +54,7 @@ from votesync_cli.verify.verdict import CheckedFile, Report, Status, Verdict
 _MOMENTARY = (Code.CANNOT_WRITE, Code.STILL_RUNNING, Code.UNANSWERED, Code.STALE_COPY)  # they can end without a trace
 # After any other reason, the hints on why nothing is written would be a false lead.
 PAUSE_REASONS = (Code.HANG, Code.POSSIBLE_HANG, Code.DONE_OR_HANGS, Code.MISSING_MESSAGES, Code.STOPPED, Code.OLD_CODE)
+_STOPPED = (Fate.PAUSED, Fate.ENDED_BY_US, Fate.ENDED_BY_OTHER)
 _OPEN_ROUND = Verdict("complete", Status.NOT_CHECKED, "", "a run that has ended its last round")
 
 
@@ -163,17 +164,13 @@ def _gather_state(checked: CheckedRun, seen: Observation) -> RunState:
     _, run_evidence, evidence, unanswered = checked
     services = sorted(run_evidence.services, key=lambda each: (each.role != "node", each.id, each.service))
     clients = [each for each in services if each.role == "client"]
-    began_at = min((each.started_at or 0 for each in services if each.role == "node"), default=0)
     have_nodes_finished = have_all_nodes_finished(services)
     by_name = {life.service.service: life for life in seen.lives if life.is_last}
     last = [by_name[each.service] for each in services]
-    finished = (life.service for life in last if life.service.role == "client" and life.fate is Fate.FINISHED)
-    stopped = (life.service for life in last if life.fate in (Fate.PAUSED, Fate.ENDED_BY_US, Fate.ENDED_BY_OTHER))
     return RunState(
-        # A job that has ended before any node began, such as one that prepares a file, has sent nothing.
-        finished_clients=[each.service for each in finished if (each.ended_at or inf) > began_at],
+        finished_clients=_list_finished_clients(last),
         running_clients=[each.service for each in clients if not (has_ended(each) or have_nodes_finished)],
-        stopped_clients=[each.service for each in stopped if each.role == "client"],
+        stopped_clients=[each.service for each in clients if by_name[each.service].fate in _STOPPED],
         has_crash=any(life.fate is Fate.CRASHED for life in last),
         stalled_seconds=seen.pause.seconds if seen.pause.is_stalled else 0.0,
         is_past=run_evidence.has_recorded_services,
@@ -187,6 +184,13 @@ def _gather_state(checked: CheckedRun, seen: Observation) -> RunState:
         written_at=seen.file_state.written_at,
         write_obstacle="" if evidence.may_be_custom else _find_obstacle(checked),
     )
+
+
+def _list_finished_clients(lives: Sequence[Life]) -> list[str]:
+    """Leave out a job that has ended before any node began, such as one that prepares a file. It has sent nothing."""
+    began_at = min((life.service.started_at or 0 for life in lives if life.service.role == "node"), default=0)
+    finished = (life.service for life in lives if life.service.role == "client" and life.fate is Fate.FINISHED)
+    return [each.service for each in finished if (each.ended_at or inf) > began_at]
 
 
 def _find_obstacle(checked: CheckedRun) -> str:

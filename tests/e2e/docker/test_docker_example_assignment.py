@@ -61,12 +61,13 @@ def test_a_copy_runs_and_its_output_belongs_to_its_owner(make_cluster, tmp_path,
         until(lambda: running.poll() is not None or shown.read_text().count("sent all") == nodes, "the clients are done")
         clients = [f"client_{number + 1}" for number in range(nodes)]
         until(lambda: not any(cluster.inspect(name)["State"]["Running"] for name in clients), "the clients have exited")
+        assert cluster.rows("verify")[-1]["not_checked"] == BUILT_IN_RULES
     finally:
         running.send_signal(signal.SIGINT)
         running.wait(LIMIT)
     assert shown.read_text().count("sent all") == nodes, shown.read_text()
     assert subprocess.check_output(cat, text=True, **options).count("Mensagem") == 2 * nodes
-    assert cluster.rows("verify")[-1]["not_checked"] == BUILT_IN_RULES
+    assert "stopped by something other than votesync" in " ".join(cluster.cli("verify", code=3).stdout.split())
 
     subprocess.run([*compose, *down[1:]], capture_output=True, check=True, **options)
     assert "The ENTER and LEAVE lines were not checked: the nodes are gone" in " ".join(cluster.cli("verify").stdout.split())

@@ -8,8 +8,10 @@ import sys
 
 import pytest
 
+from tests.compose.real import require_compose
 from tests.e2e.docker.docker_cluster import docker
 from tests.support.cli import votesync
+from tests.support.files import give_to
 from tests.support.waiting import until
 
 # Two nodes pass a token, and stay up. Each turn appends two lines.
@@ -73,7 +75,9 @@ def test_a_token_that_leaves_before_the_write_fails_and_the_other_commands_show_
     *_, run, result = map(json.loads, votesync(project, "test", "--messages", "16", "--json", code=1).stdout.splitlines())
     assert (run["result"], result["reason"]) == ("FAIL", "two-writers")
     assert result["next_step"].endswith(f"votesync test --messages 16 --seed {run['seed']}")
-    assert "came to write too" in " ".join(votesync(project, "report").stdout.split())
+    reported = " ".join(votesync(project, "report").stdout.split())
+    assert "came to write too" in reported
+    assert reported.endswith("To test again: votesync test --messages 16")
     assert "of the last `votesync test`" in votesync(project, "tail", "--no-follow", code=None).stderr
 
 
@@ -117,3 +121,18 @@ def test_nothing_is_left_after_ctrl_c_or_after_the_test_that_follows_a_kill(proj
         votesync(project, "test", code=1, quotes_errors=True)
     else:
         assert process.returncode in (130, -signal.SIGINT)
+
+
+def test_a_name_that_the_users_own_container_has_is_refused_with_down(project):
+    edit(project / "compose.yml", "a: {", f"a: {{container_name: {project.name}-a, ")
+    subprocess.run([*require_compose(), "create"], cwd=project, check=True, capture_output=True)
+    try:
+        assert "that the copy needs, run `votesync down`" in " ".join(votesync(project, "test", code=4).stderr.split())
+    finally:
+        subprocess.run([*require_compose(), "down"], cwd=project, check=True, capture_output=True)
+
+
+def test_the_copy_keeps_the_owner_of_the_files(project):
+    owner = give_to(project, 1501)
+    edit(project / "node.py", "me, other =", 'exit(f\'owner {__import__("os").stat("/data/log.txt").st_uid}\'); me, other =')
+    assert f"owner {owner}" in votesync(project, "test", code=1).stdout

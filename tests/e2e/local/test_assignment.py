@@ -15,7 +15,7 @@ def test_clients_that_start_one_after_the_other_share_their_rounds(make_cluster)
     cluster.up("--messages", "3", "--round-window", "1000")
     cluster.cli("wait")
     assert list_writers(cluster) == [{0, 1, 2}] * 3
-    assert "in 3 rounds, not counting empty rounds" in cluster.cli("verify").stdout
+    assert "PASS: 9 messages; 11 rules hold." in cluster.cli("verify").stdout
 
 
 def test_a_client_sends_although_the_others_never_start(make_cluster):

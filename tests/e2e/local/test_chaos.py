@@ -34,7 +34,7 @@ def test_a_run_passes_and_records_its_faults(make_cluster, seconds):
     assert [cluster.seen(node.name).state for node in cluster.project.nodes] == ["running"] * 5
 
 
-@pytest.mark.parametrize(("action", "change"), [("kill", "exited"), ("stop", "exited"), ("pause", "was paused")])
+@pytest.mark.parametrize(("action", "change"), [("kill", "was killed"), ("stop", "was killed"), ("pause", "was paused")])
 def test_a_node_that_something_else_ends_during_the_test_is_a_doubt(make_cluster, action, change):
     cluster = make_cluster("oom", 3)
     cluster.up("--messages", "1000000", "--rate", "20", "--faults")
@@ -44,9 +44,9 @@ def test_a_node_that_something_else_ends_during_the_test_is_a_doubt(make_cluster
         getattr(cluster.engine, action)(cluster.project, "cluster_sync_1")
         result = json.loads(chaos.communicate()[0].splitlines()[-1])
     assert result["verdict"] == "INCONCLUSIVE"
-    assert any(finding["text"].startswith(f"cluster_sync_1 {change}") for finding in result["findings"])
+    assert f"cluster_sync_1 {change}" in result["sentence"]
     assert action == "pause" or result["next_step"].splitlines()[1:3] == ["  votesync down", "  votesync up"]
-    assert ("killed" in [finding["code"] for finding in result["findings"]]) is (action == "kill")
+    assert ("killed" in [finding["code"] for finding in result["findings"]]) is (action != "pause")
 
 
 def test_a_terminal_shows_each_fault_once_and_what_it_did(make_cluster):

@@ -40,7 +40,7 @@ def place_of(transcript):
 )
 def test_a_scenario_ends_with_the_proof_and_leaves_nothing(name):
     transcript = demo(name)
-    assert re.search(r"output.txt passes \d+ (of \d+ )?rules", transcript)
+    assert re.search(r"PASS: [\d,]+ messages?; \d+ rules hold", transcript)
     assert "FAIL" not in transcript.replace("would be a FAIL", "")
     place = place_of(transcript)
     assert not place.exists()

@@ -96,7 +96,7 @@ def test_a_kill_excuses_only_the_process_that_it_has_ended(make_cluster):
     cluster.revive(0)  # as `docker start` does, which leaves no record
     cluster.kill(0)
     until(lambda: cluster.has_caught_up(1) and cluster.has_caught_up(2), "the others have a leader")
-    assert json.loads(cluster.cli("verify", "--json", code=3).stdout.splitlines()[-1])["reason"] == "killed"
+    assert "cluster_sync_1 was killed or stopped by something other than" in cluster.rows("verify")[-1]["sentence"]
 
 
 def test_what_runs_keep_has_seen_stays_when_the_engine_forgets_it(make_cluster):
@@ -106,7 +106,7 @@ def test_what_runs_keep_has_seen_stays_when_the_engine_forgets_it(make_cluster):
     cluster.kill(0)
     cluster.cli("runs", "keep")
     cluster.revive(0)  # as `docker start` does, which leaves no record
-    assert json.loads(cluster.cli("verify", "--json", code=3).stdout.splitlines()[-1])["reason"] == "killed"
+    assert "cluster_sync_1 was killed or stopped by something other than" in cluster.rows("verify")[-1]["sentence"]
 
 
 def test_a_stop_does_not_excuse_the_node_that_something_else_has_killed(make_cluster):
@@ -117,4 +117,4 @@ def test_a_stop_does_not_excuse_the_node_that_something_else_has_killed(make_clu
     assert cluster.cli("stop", "0").stdout == "Already exited: node 0\n"
     cluster.cli("start", "0")
     until(lambda: cluster.has_caught_up(0), "node 0 has caught up")
-    assert json.loads(cluster.cli("verify", "--json", code=3).stdout.splitlines()[-1])["reason"] == "killed"
+    assert "cluster_sync_1 was killed or stopped by something other than" in cluster.rows("verify")[-1]["sentence"]

@@ -10,6 +10,7 @@ from votesync_cli.chaos.slow.machine import Action, BeginDelay, Progress, SlowTe
 from votesync_cli.chaos.slow.plan import Write
 from votesync_cli.chaos.slow.run import SlowRun
 from votesync_cli.evidence.reading.stall import STALL_SECONDS
+from votesync_cli.output.advice import format_command
 from votesync_cli.verify.finding import Code, Findings, on_run, on_writers
 from votesync_cli.verify.result.run_facts import FileFacts
 from votesync_cli.verify.result.stored_facts import ChaosFacts, Ending
@@ -123,7 +124,7 @@ class WholeRun(SlowRun):
         else:
             yield on_writers(Code.NO_EVIDENCE, "two writers show only in a slow run")
         if not (self._test.has_file_stopped or self._has_finding):
-            advice = "If they end later, raise --for. To test nodes that never end, use `votesync chaos --kinds slow`."
+            advice = f"If they end later, raise --for. If they never end, use {format_command('chaos --kinds slow')}."
             yield on_run(Code.STILL_RUNNING, f"the nodes still wrote after {self.style.limit:g} seconds", advice=advice)
 
     def _update_observer(self) -> None:

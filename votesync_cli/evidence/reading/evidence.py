@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import NamedTuple
 
-from votesync_cli.cluster.deploy.fates import Entry, Life, identify_life, judge_lives, list_absent
+from votesync_cli.cluster.deploy.fates import Entry, Life, assume_entries, identify_life, judge_lives, list_absent
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.cluster.project.services import BUILT_IN, ComposeProject, NodeKind
@@ -168,12 +168,12 @@ class RunEvidence:
     def read_lives(self, failed: Sequence[ServiceState] = ()) -> list[Life]:
         """Return the lives of the run's services. Of those that have `failed` earlier, the record may lack some."""
         run = self.run or self.last_run
-        entries = read_entries(run, [*failed, *self.services]) if run else []
+        entries = read_entries(run, self.services) if run else []
         known = {identify_life(entry.service) for entry in entries}
         present = list(self.services)
         if self.project and isinstance(self.logs, ClusterLogs) and not self.has_recorded_services and (present or self.run):
             present += list_absent(self.project, present, entries)
-        earlier = (Entry("see", each) for each in failed if identify_life(each) not in known)
+        earlier = assume_entries([each for each in failed if identify_life(each) not in known])
         return judge_lives([*earlier, *entries, *(Entry("see", each) for each in present)], self.node_kind)
 
     def read_result(self) -> list[Row]:

@@ -99,7 +99,7 @@ def find_test_run(global_options: GlobalOptions) -> Path | None:
         services = engine.observe(load_selected_project(sources, global_options.project))
         if any(each.commanded_at > last.started.timestamp() for each in services):
             return None
-    print_progress(f"Reading run {last.name} of the last `votesync test`.")
+    print_progress(f"Reading run {last.name} of the last {format_command('test')}.")
     return relative_to_cwd(last.path)
 
 

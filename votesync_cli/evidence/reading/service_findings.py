@@ -58,15 +58,20 @@ def check_services(
         if code := _classify(life, failure, kind, follows_stop=follows_stop):
             groups[code, life.is_last or life.fate is Fate.UNKNOWN, index].append((life, failure))
     for (code, is_present, index), group in groups.items():
-        failed = [failure for _, failure in group if failure.lines]
-        quotes = (quote_group(same, is_first=not place) for place, same in enumerate(group_failures(failed)))
-        lines = tuple((name, escape_for_terminal(line)) for quote in quotes for name, line in quote)
-        error = next((each.error.message for each in failed if each.error and each.error.may_be_fatal), "")
-        text = describe_lives(life for life, _ in group)
-        if code is Code.TRACEBACK:
-            text = f"{name_services([failure for _, failure in group])} had an uncaught error"
-        text += f" ({escape_for_terminal(error)})" if error and code is not Code.CRASH else ""
-        yield on_run(code, text + ("" if is_present else " earlier in this run"), lines), tests[index] if index >= 0 else None
+        yield _describe_group(code, group, is_present=is_present), tests[index] if index >= 0 else None
+
+
+def _describe_group(code: Code, group: Sequence[tuple[Life, Failure]], *, is_present: bool) -> Finding:
+    failed = [failure for _, failure in group if failure.lines]
+    quotes = (quote_group(same, is_first=not place) for place, same in enumerate(group_failures(failed)))
+    lines = tuple((name, escape_for_terminal(line)) for quote in quotes for name, line in quote)
+    error = next((each.error.message for each in failed if each.error and each.error.may_be_fatal), "")
+    text = describe_lives(life for life, _ in group)
+    if code is Code.TRACEBACK:
+        text = f"{name_services([failure for _, failure in group])} had an uncaught error"
+    text += f" ({escape_for_terminal(error)})" if error and code is not Code.CRASH else ""
+    # What a built-in node has printed before a kill that it has survived explains nothing.
+    return on_run(code, text + ("" if is_present else " earlier in this run"), () if code is Code.PASSED else lines)
 
 
 def _classify(life: Life, failure: Failure, kind: NodeKind, *, follows_stop: bool) -> Code | None:

@@ -5,11 +5,12 @@ A life is one run of one container or process. The file only grows, so several c
 
 import contextlib
 import json
+import os
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Any
 
 from votesync_cli.cluster.deploy.failures import has_ended
-from votesync_cli.cluster.deploy.fates import Entry, assume_entries
+from votesync_cli.cluster.deploy.fates import Entry, assume_entries, identify_life
 from votesync_cli.cluster.engines.base import Engine, ServiceState
 from votesync_cli.cluster.project.project_files import chown_to_invoking_user, separate_file
 from votesync_cli.cluster.project.services import ComposeProject
@@ -46,6 +47,8 @@ def append_rows(run: store.Run, name: str, rows: Sequence[dict[str, Any]]) -> No
         separate_file(run.path / name)
         with (run.path / name).open("ab", buffering=0) as stream:
             stream.write("".join(json.dumps(row, ensure_ascii=False) + "\n" for row in rows).encode())
+            if any(row.get("verb") == "end" for row in rows):  # a power cut may follow the act
+                os.fsync(stream.fileno())
         chown_to_invoking_user(run.path / name)
 
 
@@ -58,10 +61,19 @@ def record_lives(
             known = read_entries(run, services)
             seen = {each.service: pick_attributes(each, *store.SERVICE_FIELDS) for verb, each in known if verb == "see"}
             entries = [] if (run.path / store.LIVES).exists() else known
+            if not known:
+                entries += _list_earlier_intents(project, services)
             entries += [Entry("start", each) for each in services if each.service in started]
             entries += [Entry("end", each) for each in services if each.service in ending]
             news = (each for each in services if pick_attributes(each, *store.SERVICE_FIELDS) != seen.get(each.service))
             append_entries(run, [*entries, *(Entry("see", each) for each in news)])
+
+
+def _list_earlier_intents(project: ComposeProject, services: Sequence[ServiceState]) -> list[Entry]:
+    """Return what the previous run has meant to end of these services, which outlast it if its `down` was cut short."""
+    lives = {identify_life(each) for each in services if each.started_at}
+    entries = (entry for run in store.project_runs(project)[-2:-1] for entry in read_entries(run, ()))
+    return [entry for entry in entries if entry.verb == "end" and identify_life(entry.service) in lives]
 
 
 def record_ending(project: ComposeProject, services: Sequence[ServiceState], names: Collection[str]) -> None:
@@ -71,15 +83,18 @@ def record_ending(project: ComposeProject, services: Sequence[ServiceState], nam
 
 @contextlib.contextmanager
 def record_change(
-    engine: Engine, project: ComposeProject, before: Sequence[ServiceState], ending: Collection[str]
+    engine: Engine, project: ComposeProject, before: Sequence[ServiceState], ending: Collection[str], *, starts: bool = True
 ) -> Iterator[None]:
-    """Return the context in which a command starts services, and kills, stops or removes those that it is `ending`."""
+    """Return the context in which a command `starts` services, and kills, stops or removes those that it is `ending`."""
     run = store.current_run(project)
     record_ending(project, before, ending)
     try:
         yield
+    except BaseException:
+        starts = True  # some that it meant to end may still run
+        raise
     finally:
-        if run and getattr(store.current_run(project), "path", None) == run.path:  # a new run has recorded its first lives
+        if starts and run and getattr(store.current_run(project), "path", None) == run.path:  # a new run has its first lives
             with store.warn_on_failure("the states of the services are not recorded"):
                 after = engine.observe(project)
                 old = {(each.service, each.started_at) for each in before if each.started_at or _may_run(each)}

@@ -15,12 +15,13 @@ from votesync_cli.cluster.project.compose_reading import QUERY_TIMEOUT, find_cur
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import CommandFailed, EnvironmentFault, UsageError
+from votesync_cli.output.advice import format_command
+from votesync_cli.support.system import change_owner, is_root
 
 MAX_BYTES = 200 * 2**20
 _OVERRIDE = "votesync-test.yml"
 _NOT_COPIED = (STATE_DIR_NAME, ".git", ".venv")
 _VARIABLES = {"PYTHONUNBUFFERED": "1", "PYTHONFAULTHANDLER": "1"}
-_IN_PLACE = "Or test the project in its place, with `votesync chaos --kinds slow`."
 
 
 class ComposeRefusal(CommandFailed):
@@ -28,7 +29,7 @@ class ComposeRefusal(CommandFailed):
 
 
 def copy_files(project: ComposeProject, copy: Path) -> None:
-    """Copy a project to a new directory. A file in the assignment's format starts empty. Raises: UsageError, OSError."""
+    """Copy a project to a new directory. A file in the assignment's format starts empty. Raises: VotesyncError, OSError."""
     size = 0
 
     def choose_left_out(directory: str, names: list[str]) -> list[str]:
@@ -36,12 +37,19 @@ def copy_files(project: ComposeProject, copy: Path) -> None:
         paths = [Path(directory, name) for name in names]
         size += sum(path.lstat().st_size for path in paths)
         if size > MAX_BYTES:
-            hint = f"Move what the project does not need out of it. {_IN_PLACE}"
+            hint = _add_other_way("Move what the project does not need out of it.")
             raise UsageError(f"The project has more than {MAX_BYTES >> 20} MiB, and each run needs a copy.", hint)
         old = (project.shared_dir / HISTORY_DIR, None if project.declared_file else project.output)
         return [path.name for path in paths if path.name in _NOT_COPIED or path in old or path.is_socket() or path.is_fifo()]
 
-    shutil.copytree(project.directory, copy, symlinks=True, ignore=choose_left_out)
+    try:
+        shutil.copytree(project.directory, copy, symlinks=True, ignore=choose_left_out)
+    except shutil.Error as error:
+        hint = _add_other_way("Make it readable, or move it out of the project.")
+        raise EnvironmentFault(f"The project cannot be copied: {error.args[0][0][2]}.", hint) from error
+    for path in (copy, *copy.rglob("*")) if is_root() else ():  # a container may run as the owner of the files
+        original = (project.directory / path.relative_to(copy)).lstat()
+        change_owner(path, original.st_uid, original.st_gid)
 
 
 @contextlib.contextmanager
@@ -100,7 +108,7 @@ def _list_mounted_paths(project: ComposeProject, copy: Path, config: Mapping[str
     """Yield the mounted paths inside the copy. Raises: UsageError if a service reaches something for which it has no copy."""
     for kind in "networks", "volumes":
         if external := [key for key, each in config.get(kind, {}).items() if (each or {}).get("external") or _is_bound(each)]:
-            hint = f"Let Compose create it for the project. {_IN_PLACE}"
+            hint = _add_other_way("Let Compose create it for the project.")
             raise UsageError(f"A copy of the project would share the {kind[:-1]} {external[0]} with others.", hint)
     for name, service in config["services"].items():
         sources = [(mount.get("source", ""), mount.get("read_only")) for mount in service.get("volumes", ())]
@@ -112,8 +120,12 @@ def _list_mounted_paths(project: ComposeProject, copy: Path, config: Mapping[str
                 yield Path(source)
             elif not is_read_only or not os.path.exists(source) or Path(source).is_relative_to(project.state_dir):
                 shown = os.path.relpath(source, copy) if Path(source).is_relative_to(project.directory.parent) else source
-                hint = f"Move it into the project, and name it by a relative path. {_IN_PLACE}"
+                hint = _add_other_way("Move it into the project, and name it by a relative path.")
                 raise UsageError(f"{name} uses {shown}, which a copy of the project does not contain.", hint)
+
+
+def _add_other_way(hint: str) -> str:
+    return f"{hint} Or test the project in its place, with {format_command('chaos --kinds slow')}."
 
 
 def _is_bound(volume: Mapping[str, Any] | None) -> bool:

@@ -14,7 +14,7 @@ from votesync_cli.cluster.engines import context, selection
 from votesync_cli.cluster.engines.base import Containers, Engine
 from votesync_cli.cluster.project.project_files import ensure_state_dir
 from votesync_cli.cluster.project.services import ComposeProject
-from votesync_cli.errors import BuildFailed, CommandFailed, TimedOut, UsageError, VotesyncError
+from votesync_cli.errors import BuildFailed, CommandFailed, EnvironmentFault, Interrupted, TimedOut, UsageError, VotesyncError
 from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.reading.stall import IDLE_SECONDS
 from votesync_cli.evidence.runs import recorder, store
@@ -26,6 +26,7 @@ from votesync_cli.operations.solution import copies
 from votesync_cli.operations.solution.stacks import show_waiting_nodes
 from votesync_cli.operations.up.steps import start_cluster
 from votesync_cli.operations.verification import check_run
+from votesync_cli.output.advice import format_command
 from votesync_cli.output.progress import redirect_progress, show_status_line
 from votesync_cli.result import PagePart, plural
 from votesync_cli.support.system import treat_termination_as_interrupt
@@ -80,7 +81,7 @@ class Outcome(NamedTuple):
 def run_solution(project: ComposeProject, settings: Settings) -> Generator[Outcome]:
     """Yield the build, a calm run, and slow runs until the time is over. The caller may stop earlier. Raises: VotesyncError."""
     if not project.node_kind.is_hand_written or project.node_kind.is_built_in:
-        hint = "To test this cluster, run `votesync chaos`. For the program of a single node, use `votesync grade`."
+        hint = f"Test this cluster with {format_command('chaos')}, or the program of one node with {format_command('grade')}."
         raise UsageError("`test` needs a compose file that you have written, with nodes of your own.", hint)
     name = store.name_test_project(project.name, project.directory)
     copy = replace(project, name=name, directory=project.state_dir / name)
@@ -131,6 +132,7 @@ class _Runs(NamedTuple):
         command = self.settings.command + (f" --seed {seed}" if style and style.seconds else "")
         steps = dict.fromkeys(set(Step) - {Step.COUNT}, format_next_step("To repeat this run:", command))
         printed: list[str] = []
+        build_errors = () if style else (BuildFailed, CommandFailed)
         with contextlib.ExitStack() as stack:
             stack.enter_context(redirect_progress(printed.append))
             try:
@@ -141,9 +143,7 @@ class _Runs(NamedTuple):
                 stack.enter_context(copies.enter_copy(self.project, directory, override))
                 project = context.read_project(GlobalOptions())
                 outcome = self._run(project, style, seed, steps) if style else self._build(project)
-            except (BuildFailed, CommandFailed) as error:
-                if style:
-                    raise
+            except build_errors as error:
                 outcome = describe_failed_start(error, printed, steps)
             if style and any(each.role == "node" for each in self.engine.observe(project)):
                 outcome = self._end_run(project, outcome)
@@ -171,6 +171,13 @@ class _Runs(NamedTuple):
                 run.execute()
         except (CommandFailed, TimedOut) as error:
             return describe_failed_start(error, printed, steps, run)
+        except Interrupted as error:  # its text is about services that go on
+            raise KeyboardInterrupt from error
+        except EnvironmentFault as error:
+            if engine.observe(self.project):
+                own = f"If your containers have a name, port or subnet that the copy needs, run {format_command('down')}."
+                error.hint = f"{own} Otherwise: {error.hint}"
+            raise
         finally:
             run.cancel()
         checked = check_run(find_project_evidence(project, engine))
@@ -181,6 +188,8 @@ class _Runs(NamedTuple):
         evidence = list(show_violation(run, report, checked.evidence, file, seen))
         if file.has_own_format and seen.turns.seen != file.unread_lines and report.conclusion.reason in _MISCOUNTS:
             evidence.append(f"The nodes wrote in {plural(seen.turns.seen, 'turn')}, and the file has {file.content}.")
+        if report.conclusion.reason is Code.OLD_CODE:
+            evidence.append(f"Each run begins with your {project.output.name}. If a run has changed it, reset it first.")
         if style.delays == "crossing":
             evidence.append(_DELAYED)
         summary = report.conclusion.clause.partition(";")[0]  # a PASS begins with the count

@@ -1,6 +1,5 @@
 """Shows where each node of a run that hangs is waiting. Python prints its threads when it gets SIGABRT."""
 
-import contextlib
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
@@ -32,7 +31,8 @@ for number in signal.SIGSTOP, signal.SIGABRT, signal.SIGCONT:
     time.sleep(0.3 * bool(found))
 """
 _DUMP = "Fatal Python error: Aborted"
-_FRAME = re.compile(r'File "(/(?!.*\b(?:lib|lib64)/python\d)[^"]+|[^/<"][^"]*)", line (\d+) in ')
+_FRAME = re.compile(r'File "([^"<]+)", line (\d+) in ')
+_LIBRARY = re.compile(r"/lib(?:64)?/python\d")
 _READ_LINES = 2000
 
 
@@ -59,7 +59,8 @@ def show_waiting_nodes(engine: Engine, containers: Containers, project: ComposeP
 def find_own_frames(lines: Sequence[str]) -> list[tuple[str, str]]:
     """Return the file and the line of each thread's innermost frame that is not in Python's library."""
     threads = re.split(r"\(most recent call first\)", "\n".join(lines).partition(_DUMP)[2])
-    return list(dict.fromkeys((match[1], match[2]) for thread in threads if (match := _FRAME.search(thread))))
+    own = ([frame for frame in _FRAME.findall(thread) if not _LIBRARY.search(frame[0])] for thread in threads)
+    return list(dict.fromkeys(frames[0] for frames in own if frames))
 
 
 def _read_source(directory: Path, file: str, number: int) -> str:
@@ -67,7 +68,7 @@ def _read_source(directory: Path, file: str, number: int) -> str:
     wanted = PurePosixPath(file).parts[::-1]
     texts = defaultdict[int, set[str]](set)
     for path in directory.rglob(wanted[0]):
-        with contextlib.suppress(OSError, IndexError):
+        with suppress_and_log(OSError, IndexError):
             line = path.read_text("utf-8-sig", "replace").splitlines()[number - 1]
             texts[sum(1 for _ in takewhile(bool, map(eq, wanted, path.parts[::-1], strict=False)))].add(line.strip())
     best = texts[max(texts, default=0)]

@@ -10,7 +10,7 @@ from node_runtime.file_system import file_size
 from votesync_cli.cluster.deploy.compose_choice import choose_compose
 from votesync_cli.cluster.deploy.exits import format_failure, save_output
 from votesync_cli.cluster.deploy.monitor import StartMonitor
-from votesync_cli.cluster.deploy.plan import Operation, group_operations, plan_rollback
+from votesync_cli.cluster.deploy.plan import Operation, effective_operations, group_operations, plan_rollback
 from votesync_cli.cluster.engines import selection
 from votesync_cli.cluster.engines.base import Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.parallel import change_in_parallel
@@ -80,8 +80,9 @@ class UpRun:
         backend = self.backend
         watching = contextlib.ExitStack()
         ending = [step.service for step in backend.steps if step.kind in ("recreate", "remove")]
+        starts = bool(effective_operations(backend.steps))
         with (
-            record_change(self._engine, self._project, backend.before, ending),
+            record_change(self._engine, self._project, backend.before, ending, starts=starts),
             self.file_watch.record_starts(self._old.old_file if self._project.declared_file else None),
             backend.change_services(self._options, old_compose, self._undo_after(watching)),
         ):

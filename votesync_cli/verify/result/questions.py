@@ -93,7 +93,9 @@ def _check_tracebacks(facts: RunFacts) -> Findings:
     else:
         return
     lines = tuple((node.name, line) for line in node.error_lines)
-    yield on_run(Code.TRACEBACK, f"{text} ({node.error_lines[-1]})", lines, advice=_NAME_COUNT)
+    yield on_run(
+        Code.TRACEBACK, f"{text} ({node.error_lines[-1]})", lines, advice="" if facts.expected_messages else _NAME_COUNT
+    )
 
 
 def _find_doubtful_error(facts: RunFacts) -> IdleNode | None:

@@ -215,25 +215,21 @@ def parse_container_state(
     role, service_id = _identify_container(config, environment, service or switched_off)
     if not role or not service_id.isdigit():
         return None
-    config_hash = container_labels.get(labels.HASH, "")
-    if not config_hash and service is not None:
-        config_hash = _translate_compose_hash(service, str(container_labels.get(labels.COMPOSE_HASH, "")), compose_hashes)
     status = str(state.get("Status", ""))
     port, is_assumed = (
         _find_client_port(project, inspected, service, int(service_id), finds_ports) if role == "node" else ("", False)
     )
-    has_other_files = False
-    is_misplaced = service is not None and _was_created_elsewhere(project, inspected)
+    has_other_files = is_misplaced = False
     if service is not None:
         has_other_files = _is_replaced(environment.get("DATA_DIR", "/data"), facts) and os.path.isdir(service.data_dir or "")
-        is_misplaced |= has_other_files or _is_replaced(service.shared_path, facts)
+        is_misplaced = _was_created_elsewhere(project, inspected) or has_other_files or _is_replaced(service.shared_path, facts)
     return ServiceState(
         service=name,
         role=cast(Role, role),
         id=int(service_id),
         state="dead" if status == "removing" else cast(State, status),
         health=_health_status(state),
-        config_hash=config_hash,
+        config_hash=_read_config_hash(container_labels, service, compose_hashes),
         pid=state.get("Pid") or None,
         container=str(inspected["Id"])[:12],  # as the docker command shows it
         exit_code=state.get("ExitCode") if status in EXITED_STATES or (status, role) == ("restarting", "node") else None,
@@ -250,6 +246,13 @@ def parse_container_state(
         ended_at=parse_time(state.get("FinishedAt")) if status in EXITED_STATES else None,
         previous_end=None if status in EXITED_STATES else parse_time(state.get("FinishedAt")),
     )
+
+
+def _read_config_hash(container_labels: Mapping[str, str], service: Service | None, compose_hashes: Iterable[str]) -> str:
+    config_hash = container_labels.get(labels.HASH, "")
+    if config_hash or service is None:
+        return config_hash
+    return _translate_compose_hash(service, container_labels.get(labels.COMPOSE_HASH, ""), compose_hashes)
 
 
 def parse_time(text: str | None) -> float | None:

@@ -88,11 +88,11 @@ def begin(directory, column, *, is_recorded=True):
     return containers
 
 
-def read_lives(containers):
+def read_lives(containers, failed=()):
     project = containers.project
     logs = ClusterLogs(containers, project)
     evidence = RunEvidence("", project.output, 0, project.output, None, NO_OVERRIDES, logs, project.node_kind)
-    return replace(evidence, project=project, run=store.current_run(project), services=logs.services).read_lives()
+    return replace(evidence, project=project, run=store.current_run(project), services=logs.services).read_lives(failed)
 
 
 def list_reasons(containers):
@@ -157,3 +157,9 @@ def test_a_run_of_an_earlier_release_keeps_its_stops_when_it_gets_a_record(tmp_p
     assert list_reasons(containers) == set()
     containers.play("docker kill")
     assert list_reasons(containers) == {"killed"}
+
+
+def test_a_kill_that_an_earlier_release_has_stored_is_not_blamed_on_something_else(tmp_path):
+    containers = begin(tmp_path, "of_built_in_node")
+    killed = replace(containers.states["cluster_sync_1"], state="exited", exit_code=137, started_at=0.5)
+    assert [life.fate for life in read_lives(containers, [killed]) if not life.is_last] == [Fate.ENDED_BY_US]
