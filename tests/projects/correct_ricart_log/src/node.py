@@ -1,3 +1,4 @@
+"""A node that appends to a log, with Ricart-Agrawala."""
 import os,socket,threading,time,json,random
 ME=int(os.environ['ID']); OTHERS=[i for i in range(3) if i!=ME]
 cv=threading.Condition(); clock=0; mine=None; oks=set(); deferred=[]

@@ -1,3 +1,4 @@
+"""A lock server, and the tellers that raise a balance."""
 import os,socket,time,random
 if os.environ['ID']=='0':
     s=socket.create_server(('',6000))
