@@ -251,6 +251,8 @@ class Searches:
         done = [search for search in self._scanning if search.is_done]
         if done:
             self._scanning = [search for search in self._scanning if not search.is_done]
+        if not self._scanning:  # the next search would have to read the rest of this segment, and then begin again
+            self._scan = None
         return done
 
     def _may_hold(self, segment: int, search: Search) -> bool:

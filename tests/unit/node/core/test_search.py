@@ -14,6 +14,8 @@ OLD = 12  # sessions that were active once, long ago
 class Journal:
     """A log of small rounds, of which none is in memory; counts what is read."""
 
+    round_bytes = 250
+
     def __init__(self, rounds: Sequence[Round]) -> None:
         self._rounds = rounds
         self.reads = 0
@@ -23,7 +25,7 @@ class Journal:
 
     def read(self, first: int, most: int) -> Sequence[Round]:
         self.reads += 1
-        return self._rounds[first - 1 : first - 1 + max(1, most // 250)]
+        return self._rounds[first - 1 : first - 1 + max(1, most // self.round_bytes)]
 
 
 def long_ago() -> Journal:
@@ -92,3 +94,14 @@ def test_invariant_65_searches_that_wait_are_limited_in_bytes():
     assert 100 < taken < 300
     steps(searches)
     assert searches.begin([large], "later")
+
+
+def test_a_search_does_not_read_on_for_one_that_has_ended():
+    journal = long_ago()
+    journal.round_bytes = 2**20
+    searches = Searches(journal.log)
+    for name in "old0", "old1":
+        journal.reads = 0
+        searches.begin([make_message(name, 1, 1)], name)
+        assert [rounds for *_, rounds in steps(searches)] == [[1]]
+    assert journal.reads <= 2
