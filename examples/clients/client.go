@@ -1,10 +1,14 @@
 // Appends each line of standard input to a votesync cluster, exactly once.
 //
-//	seq 100 | go run client.go 127.0.0.1:5000 127.0.0.1:5001
+//	votesync access > log.votesync
+//	seq 100 | go run client.go log.votesync
 package main
 
 import (
 	"bufio"
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"fmt"
 	"log"
@@ -15,8 +19,16 @@ import (
 
 const timeout = 10 * time.Second
 
+type access struct {
+	Nodes        map[string]string `json:"nodes"`
+	InContainers map[string]string `json:"nodes_in_containers"`
+	Authority    string            `json:"authority"`
+	Token        string            `json:"token"`
+}
+
 type request struct {
 	Op      string `json:"op"`
+	Token   string `json:"token"`
 	Session string `json:"session"`
 	Seq     int    `json:"seq"`
 	Time    int64  `json:"time"`
@@ -30,9 +42,30 @@ type reply struct {
 }
 
 type client struct {
-	nodes []string
-	node  int
-	conn  net.Conn
+	nodes    []string
+	tls      *tls.Config
+	patience time.Duration
+	node     int
+	conn     net.Conn
+}
+
+func newClient(a access) *client {
+	patience, err := time.ParseDuration(cmp.Or(os.Getenv("TIMEOUT"), "30") + "s")
+	if err != nil {
+		log.Fatal(err)
+	}
+	c := &client{patience: patience}
+	for _, nodes := range []map[string]string{a.Nodes, a.InContainers} {
+		for _, address := range nodes {
+			c.nodes = append(c.nodes, address)
+		}
+	}
+	if a.Authority != "" {
+		// Each node's certificate has the name "votesync", whatever its address is.
+		c.tls = &tls.Config{RootCAs: x509.NewCertPool(), ServerName: "votesync"}
+		c.tls.RootCAs.AppendCertsFromPEM([]byte(a.Authority))
+	}
+	return c
 }
 
 // send sends a request to the current node and returns its reply.
@@ -42,6 +75,9 @@ func (c *client) send(req request) (reply, error) {
 		conn, err := net.DialTimeout("tcp", c.nodes[c.node], timeout)
 		if err != nil {
 			return rep, err
+		}
+		if c.tls != nil {
+			conn = tls.Client(conn, c.tls)
 		}
 		c.conn = conn
 	}
@@ -58,9 +94,13 @@ func (c *client) send(req request) (reply, error) {
 // deliver tries one node after the other until it has a final reply. The number stays
 // the same, so the cluster writes the message once however often it arrives.
 func (c *client) deliver(req request) reply {
+	deadline := time.Now().Add(c.patience)
 	for {
 		rep, err := c.send(req)
-		if err == nil && !rep.Retry {
+		if err != nil {
+			rep = reply{Retry: true, Error: err.Error()}
+		}
+		if !rep.Retry || time.Now().After(deadline) {
 			return rep
 		}
 		if c.conn != nil {
@@ -73,13 +113,21 @@ func (c *client) deliver(req request) reply {
 }
 
 func main() {
-	c := client{nodes: os.Args[1:]}
+	var a access
+	data, err := os.ReadFile(os.Args[1])
+	if err == nil {
+		err = json.Unmarshal(data, &a)
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
+	c := newClient(a)
 	session := fmt.Sprint("go-", time.Now().UnixNano())
 	lines := bufio.NewScanner(os.Stdin)
 	for seq := 1; lines.Scan(); seq++ {
-		rep := c.deliver(request{"append", session, seq, time.Now().UnixMicro(), lines.Text()})
+		rep := c.deliver(request{"append", a.Token, session, seq, time.Now().UnixMicro(), lines.Text()})
 		if !rep.Ok {
-			log.Fatal(rep.Error)
+			log.Fatalf("message %d was not acknowledged: %s", seq, rep.Error)
 		}
 	}
 	if err := lines.Err(); err != nil {

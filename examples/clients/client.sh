@@ -1,9 +1,13 @@
 #!/usr/bin/env bash
-# Appends each line of standard input to a votesync cluster, exactly once.
+# Appends each line of standard input to a votesync cluster, exactly once. It needs jq and openssl.
 #
-#     seq 100 | bash client.sh 127.0.0.1:5000 127.0.0.1:5001
+#     votesync access > log.votesync
+#     seq 100 | bash client.sh log.votesync
 
-nodes=("$@")
+access=$(jq -e . "$1") || exit 1
+read -ra nodes < <(jq -r '[.nodes[], .nodes_in_containers[]?] | join(" ")' <<<"$access")
+authority=$(jq -r '.authority // empty' <<<"$access")
+token=$(jq .token <<<"$access")
 session="bash-$(date +%s)-$$-$RANDOM"
 seq=0
 next_node=0
@@ -11,18 +15,30 @@ next_node=0
 # A write to a closed connection has to fail instead of ending the script.
 trap '' PIPE
 
-# Open the next node as file descriptor 3.
+# Open the next node, for requests on file descriptor 3 and replies on 4.
 connect_to_next_node() {
   local node=${nodes[next_node]}
   next_node=$(((next_node + 1) % ${#nodes[@]}))
-  exec 3>&-
-  exec 3<>"/dev/tcp/${node%:*}/${node##*:}"
+  exec 3>&- 4>&-
+  if [[ $authority ]]; then
+    if [[ $tls_PID ]]; then kill "$tls_PID" && wait "$tls_PID"; fi
+    # Each node's certificate has the name "votesync", whatever its address is.
+    coproc tls {
+      exec openssl s_client -quiet -connect "$node" -CAfile <(echo "$authority") -no-CApath -no-CAstore \
+        -verify_hostname votesync -verify_return_error
+    }
+    exec 3>&"${tls[1]}" 4<&"${tls[0]}"
+  else
+    exec 3<>"/dev/tcp/${node%:*}/${node##*:}" 4<&3
+  fi
 }
+trap '[[ $tls_PID ]] && kill "$tls_PID"' EXIT
 
 # Send a request, and put the answer into $reply. Fail if it has to be sent again.
 send_request() {
+  reply=
   echo "$1" >&3 || return 1
-  read -r -t 10 reply <&3 || return 1
+  read -r -t 10 reply <&4 || return 1
   [[ $reply != *'"retry":true'* ]]
 }
 
@@ -31,17 +47,18 @@ while IFS= read -r text || [[ $text ]]; do
   text=${text//\"/\\\"}
   text=${text//$'\t'/\\t}
   seq=$((seq + 1))
-  printf -v request '{"op":"append","session":"%s","seq":%d,"time":%d000000,"message":"%s"}' \
-    "$session" "$seq" "$(date +%s)" "$text"
+  printf -v request '{"op":"append","token":%s,"session":"%s","seq":%d,"time":%d000000,"message":"%s"}' \
+    "$token" "$session" "$seq" "$(date +%s)" "$text"
 
   # The number stays the same, so the cluster writes the message once however often it arrives.
-  until send_request "$request"; do
+  deadline=$((SECONDS + ${TIMEOUT:-30}))
+  until send_request "$request" || ((SECONDS > deadline)); do
     sleep 0.1
     connect_to_next_node
   done 2>/dev/null
 
   if [[ $reply != '{"ok":true'* ]]; then
-    echo "$reply" >&2
+    echo "message $seq was not acknowledged: ${reply:-no node of the access file answers}" >&2
     exit 1
   fi
 done
