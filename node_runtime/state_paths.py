@@ -26,6 +26,7 @@ class StatePaths:
         self.recovery = root / "recovery"  # where `recover` prepares the new cluster
         self.restore = root / "restore"  # exists until `restore` has finished
         self.tls = root / "tls"
+        self.key_record = root / "key-directory"  # names the directory to which votesync has linked `tls`
         self.operator_keys = self.tls / "operator"  # created for the first connection to a service of a swarm
         self.image = root / "image"  # the build context that votesync writes
         self.new_mount = root / "new-mount"  # names a mount that votesync has created, until the nodes have access to it

@@ -47,3 +47,12 @@ def is_known_whole(output: Path, markers: Path) -> bool:
         return any(map(is_locked, marks))
     directories = {str(mark.parent) for mark in markers.glob("*/stopped-*")}
     return all(file_size(output) >= read_size_at_stop(OsStorage(), directory) for directory in directories)
+
+
+def is_newer_than_stop(output: Path, markers: Path) -> bool:
+    """Return whether a file was written after all nodes had stopped cleanly. Nodes with copies leave no stop mark."""
+    with contextlib.suppress(OSError):  # a node is starting
+        stops = [*markers.glob("*/stopped-*")] or [marker.parent for marker in markers.glob("*/node_*")]
+        is_stopped = bool(stops) and not any(markers.glob(f"*/{_PREFIX}*"))
+        return is_stopped and output.stat().st_mtime_ns > max(stop.stat().st_mtime_ns for stop in stops)
+    return False

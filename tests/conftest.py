@@ -101,6 +101,14 @@ def _separate_inner_pytest(tmp_path_factory):
         yield
 
 
+@pytest.fixture(autouse=True, scope="session")
+def _separate_keys(tmp_path_factory):
+    """The keys of the tests' clusters would otherwise stay in the home directory."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("XDG_STATE_HOME", str(tmp_path_factory.mktemp("state")))
+        yield
+
+
 @pytest.fixture
 def current_compose(monkeypatch):
     """Lets votesync find a Compose 2 or later, also on a machine whose own is older."""

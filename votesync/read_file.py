@@ -6,7 +6,7 @@ from pathlib import Path
 from node_runtime.file_system import file_size
 from node_runtime.protocol.block_parser import BODY_START, ROUND_END
 from node_runtime.protocol.layout import MARKER_DIR
-from node_runtime.use_marks import is_known_whole
+from node_runtime.use_marks import is_known_whole, is_newer_than_stop
 
 CHUNK = 256 * 1024
 _COPY_DIRECTORY = re.compile(r"node_\d+")
@@ -53,8 +53,16 @@ def find_longest_copy(path: Path) -> Path:
 
 def is_whole(path: Path) -> bool:
     """Return whether the file, or its longest copy, is known to have every acknowledged message."""
-    shared_dir = path.parent.parent if _is_copy(path) else path.parent
-    return is_known_whole(path, shared_dir / MARKER_DIR)
+    return is_known_whole(path, _find_markers(path))
+
+
+def may_be_edited(path: Path) -> bool:
+    """Return whether another program has written to the file since its nodes stopped."""
+    return is_newer_than_stop(path, _find_markers(path))
+
+
+def _find_markers(path: Path) -> Path:
+    return (path.parent.parent if _is_copy(path) else path.parent) / MARKER_DIR
 
 
 def _is_copy(path: Path) -> bool:

@@ -27,7 +27,7 @@ MAX_REPLY = 256 * 1024  # bytes of a line from a node
 NODE_TIMEOUT_S = 3.0  # a node that is silent for this long is given up; nodes send to following readers every second
 LOCAL_FALLBACK_S = 1.0  # how long each node may take to answer if the file is on this machine
 POLL_S = 0.05  # between two reads of a local file that is followed
-FILE_IN_DOUBT = "The file may lack the last messages, because the nodes have not stopped cleanly, or it was cut since."
+FILE_IN_DOUBT = "The file may lack the last messages or have wrong ones: the nodes have not stopped cleanly, or it was changed."
 _MAX_PATIENCE_S = 30.0
 _FOLLOW_LOCAL_S = 2.0  # how long the local file is followed before the nodes are tried again
 _FOLLOW_LOCAL_AFTER_REFUSAL_S = 60.0
@@ -68,7 +68,10 @@ class Disconnect:
 
 @dataclass(frozen=True, slots=True)
 class ReadFile:
-    """Return the next lines of the local file, or of its furthest copy. With `needs_whole`, None if its end may be missing."""
+    """Return the next lines of the local file, or of its furthest copy.
+
+    Return None if it was changed after the nodes stopped, or with `needs_whole` if its end may be missing.
+    """
 
     path: Path
     offset: int
@@ -110,6 +113,7 @@ _PASSING = (FailureCause.UNAVAILABLE, FailureCause.DAMAGED)  # the node runs, an
 _CAUSES = {
     "unreadable": FailureCause.DAMAGED,
     "read_denied": FailureCause.DENIED,
+    "tls_required": FailureCause.DENIED,
     "wrong_cluster": FailureCause.OTHER_CLUSTER,
     # Only nodes that do not know `read` answer it with one of these.
     "bad_request": FailureCause.TOO_OLD,

@@ -22,6 +22,11 @@ EXIT_TIMEOUT_S = 8.0
 IDLE_S = 1.0  # a thread without work ends after this long
 JOB_POLL_S = 0.01  # how often a driver checks whether a `Job` is done
 
+# OpenSSL has locks of its own, which a forked process would never get back. So a fork waits until no thread is inside it.
+OPENSSL_LOCK = _thread.RLock()
+if hasattr(os, "register_at_fork"):
+    os.register_at_fork(before=OPENSSL_LOCK.acquire, after_in_parent=OPENSSL_LOCK.release, after_in_child=OPENSSL_LOCK.release)
+
 _busy_threads: list[tuple[int, int]] = []  # the process and the thread: a forked process uses its parent's thread ids again
 
 

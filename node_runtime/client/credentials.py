@@ -1,12 +1,16 @@
 """A client's credentials for nodes that other machines can reach: the cluster's certificate authority, and tokens."""
 
 import asyncio
+import contextlib
 import json
+import os
+import socket
 import ssl
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from node_runtime.client.background import OPENSSL_LOCK
 from node_runtime.client.session import Session
 from node_runtime.errors import ClientError, ClientProtocolError, ConfigError
 from node_runtime.file_system import read_small_file
@@ -14,8 +18,9 @@ from node_runtime.protocol.config import Address, parse_peers
 from node_runtime.protocol.messages import NodeId
 from node_runtime.tls import TlsError, client_context, load_token, peer_identity
 
-# This limits the nesting, for which the JSON parser recurses. A valid file has two objects, and a bracket in each IPv6 address.
+# This limits the nesting, for which the JSON parser recurses. A valid file has three objects, and IPv6 addresses.
 _MAX_BRACKETS = 200
+_CONTAINER_FILES = "/.dockerenv", "/run/.containerenv"
 
 
 class AccessError(ClientError):
@@ -51,7 +56,8 @@ class Credentials(NamedTuple):
         """
         authority_file = env.get("TLS_CA")
         token_file = env.get("CLIENT_TOKEN_FILE")
-        tls = client_context(authority_file) if authority_file else None
+        with OPENSSL_LOCK:
+            tls = client_context(authority_file) if authority_file else None
         token = load_token(token_file) if token_file else None
         return cls(tls, token)
 
@@ -122,9 +128,24 @@ def parse_access(fields: Mapping[str, Any]) -> Access:
 
     Raises: ValueError, KeyError, TypeError, AttributeError, ConfigError, TlsError.
     """
-    nodes = {int(node): parse_peers("nodes", f"0={address}")[0] for node, address in fields["nodes"].items()}
-    tls = client_context(fields["authority"]) if fields["authority"] else None
+    nodes = _parse_nodes(fields["nodes"])
+    # A container may also share the network of the machine, or run the cluster's engine itself.
+    is_in_container = any(map(os.path.exists, _CONTAINER_FILES))
+    if is_in_container and "nodes_in_containers" in fields and not any(map(_listens, nodes.values())):
+        nodes = _parse_nodes(fields["nodes_in_containers"])
+    with OPENSSL_LOCK:
+        tls = client_context(fields["authority"]) if fields["authority"] else None
     tokens = (fields.get("token"), fields.get("read_token"))
     credentials = Credentials(tls, *tokens, fields.get("cluster_id"), fields.get("nodes_tell_id"))
     history = Path(fields["history"]) if fields.get("history") else None
     return Access(str(fields["cluster"]), tuple(sorted(nodes.items())), credentials, history)
+
+
+def _parse_nodes(addresses: Mapping[str, str]) -> dict[NodeId, Address]:
+    return {int(node): parse_peers("nodes", f"0={address}")[0] for node, address in addresses.items()}
+
+
+def _listens(address: Address) -> bool:
+    with contextlib.suppress(OSError), socket.create_connection((address.host, address.port), timeout=1.0):
+        return True
+    return False

@@ -424,7 +424,7 @@ class Session:
 
     def _refuse(self, link: Link, code: str, text: str, seq: int | None, now: float) -> None:
         """Process a final refusal. That of a message ends the session: its number stays unused, so no later one can follow."""
-        if code in ("no_token", "wrong_token"):
+        if code in ("no_token", "wrong_token", "tls_required"):
             self._note_rejection(link, code, text)
             self.drop(link, now)
             self._refuse_credentials(ClientProtocolError(code, f"the node refused this client: {text}"))

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from node_runtime.client.background import JOB_POLL_S, Job
+from node_runtime.client.background import JOB_POLL_S, OPENSSL_LOCK, Job
 from node_runtime.client.connect_errors import explain_connect_error, is_shortage
 from node_runtime.client.credentials import Access, Credentials, direct_session
 from node_runtime.client.failover import ADDRESS_TIMEOUT_S, CONNECT_TIMEOUT_S, Link
@@ -71,19 +71,21 @@ class _Tls:
         self._credentials = credentials
         self._incoming = ssl.MemoryBIO()
         self._outgoing = ssl.MemoryBIO()
-        self._ssl = context.wrap_bio(self._incoming, self._outgoing)
+        with OPENSSL_LOCK:
+            self._ssl = context.wrap_bio(self._incoming, self._outgoing)
 
     def decrypt(self, data: bytes) -> bytes:
         """Continue the handshake, and return the plain text that has arrived."""
         self._incoming.write(data)
         plain = b""
         try:
-            if not self.is_established:
-                self._ssl.do_handshake()
-                self._credentials.check_peer(self._ssl)
-                self.is_established = True
-            while chunk := self._ssl.read(_READ_BYTES):
-                plain += chunk
+            with OPENSSL_LOCK:
+                if not self.is_established:
+                    self._ssl.do_handshake()
+                    self._credentials.check_peer(self._ssl)
+                    self.is_established = True
+                while chunk := self._ssl.read(_READ_BYTES):
+                    plain += chunk
         except ssl.SSLWantReadError:
             return plain
         if not plain:
@@ -93,7 +95,8 @@ class _Tls:
     def encrypt(self, data: bytes) -> bytes:
         """Return what has to be sent for the handshake and for this data."""
         if data:
-            self._ssl.write(data)
+            with OPENSSL_LOCK:
+                self._ssl.write(data)
         return self._outgoing.read()
 
 

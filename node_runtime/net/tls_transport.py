@@ -11,6 +11,8 @@ import ssl
 from collections.abc import Callable
 from typing import Any, cast
 
+from node_runtime.protocol.client_lines import error_line
+
 # A MemoryBIO never shrinks, so data passes through in slices. Otherwise a connection would keep the size of its largest batch.
 _SLICE = 16 * 1024  # the content of a full record
 _REASONS = {  # OpenSSL's reason codes, explained
@@ -21,6 +23,7 @@ _REASONS = {  # OpenSSL's reason codes, explained
     "TLSV1_ALERT_DECRYPT_ERROR": "the other side does not accept this certificate",
 }
 _NOT_TLS = {"WRONG_VERSION_NUMBER", "HTTP_REQUEST", "PACKET_LENGTH_TOO_LONG", "BAD_RECORD_TYPE", "RECORD_LAYER_FAILURE"}
+_HTTP_REFUSAL = b"HTTP/1.1 400 Bad Request\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n"
 
 
 class TlsTransport(asyncio.BaseProtocol):
@@ -192,13 +195,16 @@ class TlsTransport(asyncio.BaseProtocol):
 
     def _fail(self, error: ssl.SSLError) -> None:
         """Send the TLS alert to the other side, and call `on_failure` with a readable reason."""
-        self._transport.write(self._outgoing.read())
+        self._transport.write(self._choose_last_bytes(error))
         self._has_ended = True
         self._on_failure(_explain(error))
 
+    def _choose_last_bytes(self, _error: ssl.SSLError) -> bytes:
+        return self._outgoing.read()
+
 
 class BufferedTlsTransport(TlsTransport, asyncio.BufferedProtocol):
-    """Wraps a `BufferedProtocol`. It reads the socket into that protocol's buffer, whose size then limits each read."""
+    """Wraps the `BufferedProtocol` of a client. It reads the socket into that protocol's buffer, which limits each read."""
 
     def get_buffer(self, sizehint: int) -> memoryview:
         buffer: memoryview = self._inner.get_buffer(sizehint)
@@ -207,6 +213,13 @@ class BufferedTlsTransport(TlsTransport, asyncio.BufferedProtocol):
 
     def buffer_updated(self, nbytes: int) -> None:
         self.data_received(self._buffer[:nbytes])
+
+    def _choose_last_bytes(self, error: ssl.SSLError) -> bytes:
+        """Answer a client without TLS in its own protocol, since it could not read an alert."""
+        if self._is_ready or error.reason not in _NOT_TLS:
+            return self._outgoing.read()
+        line = error_line("tls_required", "this node speaks only TLS; connect with a file from `votesync access`", retry=False)
+        return (_HTTP_REFUSAL if error.reason == "HTTP_REQUEST" else b"") + line.encode()
 
     def _deliver(self, data: bytes) -> None:
         view = memoryview(data)

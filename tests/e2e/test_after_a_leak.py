@@ -6,7 +6,8 @@ import psutil
 import pytest
 
 from node_runtime.protocol.codec import encode_hello
-from node_runtime.protocol.config import Address, NodeConfig
+from node_runtime.protocol.config import NodeConfig
+from tests.e2e.docker.docker_cluster import docker
 from tests.e2e.workspace import Workspace
 from tests.support.leaks import check_steps_after_a_leak
 from tests.support.rules import PASSES_ALL
@@ -15,8 +16,10 @@ from votesync_cli.cluster.project.spec import PEER_PORT
 
 def find_peer_port(row):
     """Return the peer address of a node in `ps`. The local engine chooses free ports."""
-    port = psutil.Process(row["pid"]).environ()["CLUSTER_PORT"] if row["engine"] == "local" else PEER_PORT + row["id"]
-    return Address.parse(row["client_address"]).host, int(port)
+    if row["engine"] == "local":
+        return "127.0.0.1", int(psutil.Process(row["pid"]).environ()["CLUSTER_PORT"])
+    address = docker("inspect", "--format", "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", row["container"])
+    return address.strip(), PEER_PORT + row["id"]
 
 
 @pytest.mark.parametrize("engine_name", ["local", pytest.param("docker", marks=pytest.mark.long)])

@@ -73,6 +73,8 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
         "token": None,
         "read_token": None,
     }
+    if engine.name == "docker" and not here and all(address.startswith("127.") for address in nodes.values()):
+        facts["nodes_in_containers"] = {str(node.id): node.client_address for node in project.nodes}
     if project.is_secured:
         facts |= read_client_keys(project)._asdict()
         _make_stdout_private()

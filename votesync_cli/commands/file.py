@@ -10,18 +10,19 @@ from typing import Annotated
 
 import typer
 
+from node_runtime.file_system import file_size
 from votesync.entries import Entry, EntryParser, LogReplaced
 from votesync.read_cursor import Cursor
-from votesync.read_file import is_whole, read_chunk
+from votesync.read_file import is_whole, may_be_edited, read_chunk
 from votesync.read_machine import FILE_IN_DOUBT
 from votesync_cli.cluster.engines.base import RemoteHosts
 from votesync_cli.cluster.engines.context import is_remote, open_engine, read_project
 from votesync_cli.cluster.engines.log_files import lines_from_chunks
 from votesync_cli.cluster.engines.node_status import look_at_nodes
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL, poll_for
-from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.services import JOURNAL_DIR, ComposeProject
 from votesync_cli.commands.options import parse_point_in_time
-from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut, VotesyncError
+from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut, UsageError, VotesyncError
 from votesync_cli.evidence.cluster_advice import advise_on_cluster
 from votesync_cli.evidence.reading.missing_file import advise_on_missing_output
 from votesync_cli.global_options import GlobalOptions
@@ -35,6 +36,7 @@ from votesync_cli.support.jsonlines import pick_attributes
 lazy from node_runtime.client.places import ClusterLocation, Locator
 lazy from votesync.read_blocking import read_chunks
 lazy from votesync_cli.operations.sending.access_file import load_access
+lazy from votesync_cli.verify.rules.journal import JournalChecker, KnownFile
 
 Chunks = Generator[bytes]
 
@@ -51,8 +53,8 @@ SinceOption = Annotated[
     typer.Option("--since", metavar="TIME", help="Only messages sent since this time: 90s, 10m, 16:59 or 2026-01-31T12:00:00."),
 ]
 AfterOption = Annotated[
-    int | None,
-    typer.Option("--after", metavar="OFFSET", min=0, help="Only messages after the one at this offset, which --json shows."),
+    str | None,
+    typer.Option("--after", metavar="CURSOR", help="Only messages after the one with this cursor or offset."),
 ]
 AccessOption = Annotated[
     Path | None,
@@ -75,12 +77,16 @@ def file(
       votesync file | tail
       votesync file --follow              wait for new messages; Ctrl-C stops
       votesync file --messages            the texts only
-      votesync file --session 2 --json    those of client 2, with time and offset
+      votesync file --session 2 --json    those of client 2, with time and cursor
       votesync file --after 4410          the messages after this offset
       votesync file --access team.votesync --follow
     """
     earliest = parse_point_in_time(since, time.time()) if since is not None else 0.0
-    cursor = Cursor(after)
+    try:
+        cursor = Cursor(int(after) if after and after.isdecimal() else after)
+    except ValueError:
+        hint = f"{format_command('file --messages --json')} shows both for each message."
+        raise UsageError(f"--after {after!r} is neither a cursor nor an offset.", hint) from None
     if access is not None:
         source = _read_from_nodes(access, cursor, follow=follow)
     else:
@@ -120,10 +126,8 @@ def _print_messages(chunks: Iterable[bytes], cursor: Cursor, session: str | None
 
 
 def _to_json(entry: Entry) -> str:
-    facts = (
-        pick_attributes(entry, "text", "session") | {"time": entry.time.isoformat()} | pick_attributes(entry, "node", "offset")
-    )
-    return json.dumps(facts, ensure_ascii=False)
+    facts = pick_attributes(entry, "text", "session") | {"time": entry.time.isoformat()}
+    return json.dumps(facts | pick_attributes(entry, "node", "offset", "cursor"), ensure_ascii=False)
 
 
 def _print_lines_as_json(chunks: Iterable[bytes]) -> None:
@@ -152,6 +156,8 @@ def _read_project_file(global_options: GlobalOptions, project: ComposeProject, c
     """Yield the project's file. Where one copy ends another can continue, since each is a prefix of the longest."""
     if not follow and project.node_kind.is_built_in and project.output.exists() and not is_whole(project.output):
         _require_healthy_node(global_options, project)
+    if project.node_kind.is_built_in and may_be_edited(project.output) and _differs_from_journals(project):
+        raise CommandFailed("The file was changed after the nodes stopped.", f"Run {format_command('up')}, and they repair it.")
     with contextlib.ExitStack() as stack:
         engine = None
         hosts = check_hosts_file(global_options, project)
@@ -200,6 +206,14 @@ def _require_healthy_node(global_options: GlobalOptions, project: ComposeProject
     if advice:
         raise CommandFailed("The file may lack the last messages, and only a healthy node could tell.", advice)
     raise CommandFailed(FILE_IN_DOUBT, f"Run {format_command('up')}, and the nodes complete it.")
+
+
+def _differs_from_journals(project: ComposeProject) -> bool:
+    """Tell an edit from a copy of the project, which gives the file a new time too."""
+    journals = [node.data_dir for node in project.nodes if node.data_dir and (node.data_dir / JOURNAL_DIR).is_dir()]
+    with project.output.open("rb") as stream:
+        known = KnownFile(file_size(project.output), is_final=False)
+        return bool(JournalChecker(stream, journals, known).check().findings.count)
 
 
 def _read_local_file(project: ComposeProject, cursor: Cursor, *, whole_lines: bool) -> Generator[bytes, None, int]:

@@ -28,9 +28,11 @@ from node_runtime import platform
 from node_runtime.errors import ConfigError
 from node_runtime.permissions import make_private
 from node_runtime.protocol.config import Address, LoadConfig, order_nodes_for_client
+from node_runtime.state_paths import StatePaths
 from votesync_cli.chaos.inject import FaultDone
 from votesync_cli.cluster.engines.context import open_project, read_project, read_project_or_empty
 from votesync_cli.cluster.project.compose.sources import DEFAULT_FILE
+from votesync_cli.cluster.project.key_directory import remove_keys
 from votesync_cli.cluster.project.project_files import HISTORY_DIR, chown_to_invoking_user
 from votesync_cli.cluster.project.spec import project_name
 from votesync_cli.commands.options import ClusterOptions
@@ -546,4 +548,5 @@ class Cluster:
 
     def _remove_temporary_directory(self) -> None:
         if self._is_temporary:
+            remove_keys(StatePaths.of(self.directory))
             shutil.rmtree(self.directory, ignore_errors=True)

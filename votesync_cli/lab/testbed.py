@@ -15,7 +15,6 @@ from node_runtime.file_system import ignore_refusal
 from node_runtime.protocol.config import Address
 from votesync_cli.cluster.engines.base import Engine
 from votesync_cli.cluster.engines.context import open_project, read_project
-from votesync_cli.cluster.engines.local.ports import is_port_free
 from votesync_cli.cluster.project.project_files import make_directory, translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import LINKS_SERVICE, LOOPBACK, node_service_name
@@ -32,6 +31,7 @@ from votesync_cli.operations.run_outcome import conclude_run
 from votesync_cli.operations.verification import check_run
 from votesync_cli.sections.reader import read_sections
 from votesync_cli.support.debug_log import suppress_and_log
+from votesync_cli.support.system import is_port_free
 from votesync_cli.verify.verdict import Report
 lazy from votesync_cli.cluster.engines.docker.partition import set_partition
 lazy from votesync_cli.cluster.engines.local.strays import kill_processes_in

@@ -298,11 +298,12 @@ def _make_spec(global_options: GlobalOptions, facts: DraftFacts, settings: Mappi
 
 
 def _has_tls_by_default(facts: DraftFacts, spec: ClusterSpec) -> bool:
-    """Return whether the log is private: in a new project without demo clients, and from then on."""
-    if spec.has_links or spec.standalone:
+    """Return whether the log is private: if it is new and has no demo clients, and from then on."""
+    if spec.has_links or spec.standalone or spec.insecure:
         return False
     if earlier := facts.earlier_settings:
-        return bool(earlier.get("tls"))
+        follows_demo = facts.fresh and spec.client_count == 0 and earlier.get("clients") != 0
+        return follows_demo or bool(earlier.get("tls"))
     return spec.client_count == 0 and not facts.lost.members
 
 

@@ -11,11 +11,14 @@ import re
 import signal
 import sys
 from collections.abc import Iterator
+from pathlib import Path
 from typing import TextIO
 lazy import atexit
 lazy import ctypes
+lazy import pwd
 lazy import shlex
 lazy import shutil
+lazy import socket
 lazy import subprocess
 lazy import tempfile
 
@@ -123,6 +126,31 @@ def change_owner(path: str | os.PathLike[str], uid: int, gid: int) -> None:
     """Change the owner of a file if its file system allows that, without following symbolic links. Requires root."""
     with ignore_refusal():
         os.chown(path, uid, gid, follow_symlinks=False)
+
+
+def is_port_free(port: int, *, reuse: bool = True) -> bool:
+    """Return whether a server could listen on this port of the loopback now; with `reuse`, TIME_WAIT does not matter."""
+    with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
+        if reuse and IS_POSIX:  # on Windows, it would let two servers have the same port
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind(("127.0.0.1", port))
+            probe.listen(1)
+        except OSError:
+            log_suppressed_error()
+            return False
+    return True
+
+
+def find_state_directory(uid: int) -> Path | None:
+    """Return where programs keep the state of this user, or None if the user has no home directory."""
+    is_caller = uid == current_user_ids()[0]  # under sudo, the variables are root's
+    if is_caller and os.path.isabs(named := os.environ.get("XDG_STATE_HOME") or os.environ.get("LOCALAPPDATA", "")):
+        return Path(named)
+    with suppress_and_log(KeyError):
+        home = Path(os.path.expanduser("~") if is_caller else pwd.getpwuid(uid).pw_dir)
+        return home / ".local" / "state" if home.is_absolute() and os.path.isdir(home) else None
+    return None
 
 
 def current_user_ids() -> tuple[int, int]:

@@ -117,10 +117,12 @@ def test_file_prints_the_same_from_the_nodes_as_from_the_disk(cluster, access):
     remote = ("--access", access(encoding="utf-16"))  # as PowerShell redirects it
     for words in ((), ("--json",), ("--messages", "--json")):
         assert cluster.cli("file", *remote, *words).stdout == cluster.cli("file", *words).stdout != ""
-    offset = cluster.rows("file", "--messages")[-3]["offset"]
+    offset, cursor = map(cluster.rows("file", "--messages")[-3].get, ("offset", "cursor"))
+    assert "neither a cursor nor an offset" in cluster.cli("file", "--after", "-1", code=2).stderr
     for where in ((), remote):
         assert cluster.cli("file", *where, "--after", str(offset)).stdout == "b\né\n"
-        for wrong in (offset + 1, 10**30):
+        assert cluster.cli("file", *where, "--after", cursor).stdout == "b\né\n"
+        for wrong in (offset + 1, 10**30, f"{offset}-{'0' * 16}"):
             assert "replaced" in cluster.cli("file", *where, "--after", str(wrong), code=1).stderr
     assert "votesync access > FILE" in cluster.cli("file", "--access", "compose.yml", code=2).stderr
 
@@ -186,6 +188,22 @@ def test_invariant_113_the_file_is_read_without_nodes_only_if_it_is_known_to_be_
     cluster.cli("stop", "all")
     assert cluster.cli("file", "--messages").stdout == "paid\nshipped\n"
     assert texts(votesync.open(cluster.directory, timeout=LIMIT).read()) == ["paid", "shipped"]
+
+
+@pytest.mark.parametrize("words", [(), ("--copies",)], ids=["shared", "copies"])
+def test_a_file_that_was_edited_after_a_clean_stop_is_not_read_but_a_copied_one_is(make_cluster, words):
+    cluster = start(make_cluster("edited", 1), *words)
+    cluster.cli("send", "paid 12.50")
+    cluster.cli("stop", "all")
+    file = cluster.project.output
+    file.write_bytes(file.read_bytes())
+    assert cluster.cli("file", "--messages").stdout == "paid 12.50\n"
+    file.write_bytes(file.read_bytes().replace(b"12.50", b"92.50"))
+    assert "votesync up" in cluster.cli("file", "--messages", code=1).stderr
+    with pytest.raises(TimeoutError, match="votesync up"):
+        list(votesync.open(cluster.directory, timeout=0.2).read())
+    cluster.cli("up")
+    until(lambda: b"12.50" in file.read_bytes(), "the file is repaired")
 
 
 def test_a_file_that_was_cut_after_a_clean_stop_is_not_read(make_cluster):

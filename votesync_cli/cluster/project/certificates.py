@@ -1,7 +1,7 @@
 """The cluster's certificate authority (CA): creates the certificates of nodes and of the operator, and the clients' tokens.
 
-Everything is stored under `.votesync/tls` and readable only by its owner. The CA's key has a separate directory, which is never
-mounted into a node.
+Everything is stored where `.votesync/tls` leads, and is readable only by its owner. The CA's key has a separate directory,
+which is never mounted into a node.
 """
 
 import hashlib
@@ -20,7 +20,8 @@ from node_runtime.file_system import ignore_refusal
 from node_runtime.protocol.config import TlsFiles
 from node_runtime.state_paths import StatePaths
 from node_runtime.tls import NODE_NAME, READ_TOKEN_FILE, identity_uri, monitoring_token, public_key_digest
-from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_error, make_directory, translate_os_errors
+from votesync_cli.cluster.project.key_directory import prepare_key_directory
+from votesync_cli.cluster.project.project_files import chown_to_invoking_user, file_error, translate_os_errors
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.support import system
 from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
@@ -134,7 +135,7 @@ def open_authority(state_dir: Path, cluster: str) -> CertificateAuthority:
     """
     directory = StatePaths(state_dir).tls
     authority = CertificateAuthority(directory, cluster)
-    make_directory(directory)
+    prepare_key_directory(StatePaths(state_dir), cluster)
     _restrict_permissions(directory)
     if not authority.ca_file.exists():
         cert, key = _create_certificate(cluster, "authority")

@@ -16,6 +16,7 @@ from node_runtime.file_system import identify_path, is_same_path
 from node_runtime.protocol.layout import MARKER_DIR, SHARED_DIR_NAME, STATE_DIR_NAME
 from votesync_cli.cluster.project.compose.sources import find_sources
 from votesync_cli.cluster.project.journals import is_fresh
+from votesync_cli.cluster.project.key_directory import has_own_link
 from votesync_cli.cluster.project.loading import load_project
 from votesync_cli.cluster.project.path_text import decode_path, encode_path, read_start_directory
 from votesync_cli.cluster.project.project_files import (
@@ -133,7 +134,8 @@ def list_data_paths(project: ComposeProject) -> list[Path]:
 def _list_state_paths(project: ComposeProject) -> list[Path]:
     """Return the directories in `.votesync` that commands use even if they start no node."""
     paths = project.paths
-    return [paths.root, paths.local, paths.swarm, paths.runs, paths.chaos, paths.tls, paths.local / project.name]
+    keys = [] if has_own_link(paths) else [paths.tls]  # a copy of the project replaces that link
+    return [paths.root, paths.local, paths.swarm, paths.runs, paths.chaos, *keys, paths.local / project.name]
 
 
 def _list_recorded_paths(project: ComposeProject) -> Iterator[Path]:

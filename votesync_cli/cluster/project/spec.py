@@ -104,7 +104,7 @@ class ClusterSpec(Tunables):
         None, "--listen ADDRESS", "Publish nodes on this address, such as 0.0.0.0, so that other machines can connect over TLS"
     )
     tls: bool = _option(
-        False, "--tls/--no-tls", "Use TLS and a token also on this machine; default: on in a new project with --clients 0"
+        False, "--tls/--no-tls", "Use TLS and a token also on this machine; default: on for a new log with --clients 0"
     )
     insecure: bool = _option(
         False, "--insecure/--no-insecure", "Use no TLS and no token, so that anybody who reaches a port can write"

@@ -26,6 +26,7 @@ from votesync_cli.cluster.engines.cluster_id import mark_as_separate, read_clust
 from votesync_cli.cluster.engines.context import compose_sources, resolve_project_name
 from votesync_cli.cluster.project import recovery
 from votesync_cli.cluster.project.journals import is_fresh
+from votesync_cli.cluster.project.key_directory import prepare_key_directory, remove_keys
 from votesync_cli.cluster.project.project_files import (
     HISTORY_DIR,
     chown_to_invoking_user,
@@ -138,6 +139,8 @@ def _unpack(reader: ArchiveReader, directory: Path, staging: Path) -> None:
         target = directory / member.name.removeprefix(PROJECT) if member.name.startswith(PROJECT) else staging / member.name
         if target == paths.cluster_id and paths.generation.exists():
             continue  # an earlier attempt has decided whether the cluster keeps its identity
+        if paths.tls in target.parents:
+            prepare_key_directory(paths, directory.name)
         if not os.path.lexists(target):
             _write_with_mode(target, member.mode, chunks)
 
@@ -152,6 +155,7 @@ def _write_with_mode(path: Path, mode: int, chunks: Iterable[bytes]) -> None:
 def _remove_unpacked(directory: Path, manifest: Manifest, archive: Path) -> None:
     """Remove what this command has put into a directory that was empty. `.votesync/restore` goes last."""
     paths = StatePaths.of(directory)
+    remove_keys(paths)
     names = {name.split("/")[1] for name in manifest.files if name.startswith(PROJECT)} | {".env"}
     last = paths.restore if any(map(Path.exists, _list_traces_of_down(paths))) else paths.root
     for path in (*map(directory.joinpath, names - {_LOST_AND_FOUND, STATE_DIR_NAME}), paths.tls, paths.cluster_id, last):

@@ -5,6 +5,7 @@ The dictionaries are those of the Docker Engine API (`POST /containers/create`, 
 
 import math
 import os
+import zlib
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
@@ -12,6 +13,7 @@ from pathlib import PurePath, PurePosixPath
 from typing import Any, cast
 
 from node_runtime.file_system import is_same_path
+from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli.cluster.engines.base import EXITED_STATES, ContainerFacts, ServiceState, State
 from votesync_cli.cluster.engines.cluster_id import cluster_id_variables
 from votesync_cli.cluster.engines.docker import labels
@@ -36,6 +38,7 @@ from votesync_cli.cluster.project.spec import CLIENT_PORT, LOOPBACK
 HOST_USER_NAMESPACE = "host"  # the `userns_mode` in which a container has the user ids of this machine
 ROOT_USERS = {"", "0", "0:0", "root", "root:root"}
 SECOND = 1_000_000_000  # nanoseconds
+_LASTING_PORTS = range(20_000, 30_000)  # below those that the kernel hands out
 _SIGKILL_EXIT_CODE = 137  # the exit code of SIGKILL
 
 
@@ -66,20 +69,22 @@ def create_request(
     image_id: str,
     compose_hash: str,
     volumes: Mapping[str, str] | None = None,
+    lasting_port: int = 0,
 ) -> dict[str, Any]:
     """Return the body of `POST /containers/create`. `volumes` has the names of existing volumes, by their targets.
 
-    Raises: UsageError.
+    A node that the compose file does not publish is published on its `lasting_port`, if it has one. Raises: UsageError.
     """
+    ports = _published_ports(service, isolation, lasting_port)
     environment = {**make_address_variables(project, service), **service.environment, **cluster_id_variables(project)}
     request: dict[str, Any] = {
         "Image": service.image,
         "Env": [f"{name}={value}" for name, value in environment.items()],
         "User": "0:0" if isolation.rootless else service.user,
         "Labels": labels.container_labels(project, service, compose_hash=compose_hash, image_id=image_id),
-        "ExposedPorts": {f"{port.target}/tcp": {} for port in _published_ports(service, isolation)},
+        "ExposedPorts": {f"{port.target}/tcp": {} for port in ports},
         "StopTimeout": math.ceil(service.stop_grace_period),
-        "HostConfig": _host_config(project, service, isolation),
+        "HostConfig": _host_config(project, service, isolation, ports),
         "NetworkingConfig": {"EndpointsConfig": {labels.network_name(project): {"Aliases": [service.name, *service.aliases]}}},
     }
     for target, volume in (volumes or {}).items():
@@ -124,10 +129,10 @@ def engine_path(project: ComposeProject, path: PurePath) -> str:
     return encode_path(path)
 
 
-def _host_config(project: ComposeProject, service: Service, isolation: Isolation) -> dict[str, Any]:
+def _host_config(project: ComposeProject, service: Service, isolation: Isolation, ports: Iterable[Port]) -> dict[str, Any]:
     restart_policy, _, retries = service.restart.partition(":")
     bindings: dict[str, list[dict[str, str]]] = {}
-    for port in _published_ports(service, isolation):
+    for port in ports:
         binding = {"HostIp": port.host.strip("[]"), "HostPort": _host_ports(port)}
         bindings.setdefault(f"{port.target}/tcp", []).append(binding)
     config: dict[str, Any] = {
@@ -157,14 +162,20 @@ def _host_config(project: ComposeProject, service: Service, isolation: Isolation
     return config
 
 
-def _published_ports(service: Service, isolation: Isolation) -> Sequence[Port]:
+def list_lasting_ports(project: ComposeProject, node: int) -> list[int]:
+    """Return the ports for a node of a private log, the preferred one first. An access file needs the same one at each `up`."""
+    first = zlib.crc32(project.name.encode()) + node
+    return [_LASTING_PORTS[(first + attempt * MAX_NODES) % len(_LASTING_PORTS)] for attempt in range(8)]
+
+
+def _published_ports(service: Service, isolation: Isolation, lasting_port: int = 0) -> Sequence[Port]:
     """Return the ports of the compose file, and a node's client port if programs could not reach it otherwise."""
-    if service.role != "node" or not isolation.hides_addresses:
+    if service.role != "node" or not (isolation.hides_addresses or lasting_port):
         return service.ports
     client_port = service.client_address.rpartition(":")[2]
     if not client_port.isdecimal() or any(port.target == int(client_port) for port in service.ports):
         return service.ports
-    return (*service.ports, Port(int(client_port), published=0, host=LOOPBACK))
+    return (*service.ports, Port(int(client_port), published=lasting_port, host=LOOPBACK))
 
 
 def _host_ports(port: Port) -> str:

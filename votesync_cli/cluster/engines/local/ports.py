@@ -23,6 +23,7 @@ from votesync_cli.errors import OPEN_FILES_HINT, EnvironmentFault
 from votesync_cli.output.progress import print_note
 from votesync_cli.support import system
 from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
+from votesync_cli.support.system import is_port_free
 
 LAST_PORT = 65535
 _GUARD_TIMEOUT = 2.0  # seconds; a program that takes longer to reserve a port is assumed to be suspended
@@ -108,20 +109,6 @@ def _load_other_state(directory: Path) -> LocalState:
     with suppress_and_log(EnvironmentFault):
         return load_state(directory)
     return LocalState(str(directory))
-
-
-def is_port_free(port: int, *, reuse: bool = True) -> bool:
-    """Return whether a server could listen on this port now; with `reuse` (SO_REUSEADDR), TIME_WAIT does not matter."""
-    with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
-        if reuse and platform.IS_POSIX:  # on Windows, it would let two servers have the same port
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        try:
-            probe.bind((LOOPBACK, port))
-            probe.listen(1)
-        except OSError:
-            log_suppressed_error()
-            return False
-    return True
 
 
 def has_wildcard_server(port: int) -> bool:

@@ -2,6 +2,7 @@
 
 import json
 import os
+import subprocess
 import sys
 
 import pytest
@@ -50,9 +51,9 @@ def test_a_context_without_the_data_gets_no_file(tmp_path, app):
     assert list(tmp_path.rglob("*ignore")) == [tmp_path / ".votesync/.gitignore"]
 
 
-def test_a_dockerfile_that_is_written_later_does_not_get_the_keys(tmp_path):
+def test_a_dockerfile_that_is_written_later_gets_no_secret(tmp_path):
     votesync(tmp_path, "generate", "--nodes", "1", "--clients", "0")
-    assert read_lines(tmp_path / ".dockerignore") == [*DATA, f"**/*-{STAMP}.tar.gz"]
+    assert read_lines(tmp_path / ".dockerignore") == [*DATA, f"**/*-{STAMP}.tar.gz", "**/?*.votesync"]
 
 
 @pytest.mark.skipif(sys.platform == "win32" or os.geteuid() == 0, reason="root may write any file")
@@ -75,11 +76,10 @@ def test_the_file_of_a_standalone_project_needs_no_line(tmp_path):
     ],
 )
 def test_the_rest_of_the_file_stays_byte_for_byte(tmp_path, old, start, newline):
-    (tmp_path / "ignored").write_bytes(old)
-    (tmp_path / ".dockerignore").symlink_to("ignored")
+    (tmp_path / ".dockerignore").write_bytes(old)
     for _ in range(2):
         generate(tmp_path, {"build": "."})
-    assert (tmp_path / "ignored").read_bytes() == old + start + b"".join(line.encode() + newline for line in DATA)
+    assert (tmp_path / ".dockerignore").read_bytes() == old + start + b"".join(line.encode() + newline for line in DATA)
 
 
 @pytest.mark.parametrize("name", ["docker/app.dockerignore", ".containerignore"])
@@ -116,11 +116,41 @@ def test_a_declared_file_is_listed_without_its_directory(tmp_path):
     assert read_lines(tmp_path / ".dockerignore") == [".votesync", *files]
 
 
+def test_nothing_is_written_through_a_link_and_the_warning_has_the_lines(tmp_path):
+    (tmp_path / "common").touch()
+    (tmp_path / ".dockerignore").symlink_to("common")
+    assert f"Add these lines to it: {' '.join(DATA)}" in " ".join(generate(tmp_path, {"build": "."}).split())
+    assert not (tmp_path / "common").read_bytes()
+
+
 @pytest.mark.parametrize(
-    ("options", "code", "danger"),
-    [pytest.param((), 0, "data", id="without keys"), pytest.param(("--tls",), 4, "private keys", id="with keys")],
+    ("instruction", "left_out"),
+    [
+        ("RUN chmod 666 shared_data/output.txt", ["shared_data/output.txt"]),
+        ("run true && \\\r\n  chmod 666 /app/shared_data/output.txt", ["shared_data/output.txt"]),
+        ("WORKDIR shared_data\nRUN chmod 666 output.txt", ["shared_data/output.txt"]),
+        ('COPY ["./shared_data/history/a.jsonl", "/"]', ["shared_data/history"]),
+        ("RUN chmod 666 shared_data/*", DATA[1:]),
+        ("RUN chmod -R 777 shared_data && touch /tmp/output.txt && rm -r .votesync\nCOPY * ./", []),
+        ('# shared_data/output.txt\nCMD ["cat", "shared_data/output.txt"]', []),
+    ],
 )
-def test_a_file_that_cannot_be_written_is_refused_only_if_the_context_has_keys(tmp_path, options, code, danger):
-    (tmp_path / ".dockerignore").mkdir()
-    said = " ".join(generate(tmp_path, {"build": "."}, *options, code=code).split())
-    assert f"a build could copy the cluster's {danger}" in said
+def test_a_path_that_the_build_needs_is_left_out(tmp_path, instruction, left_out):
+    (tmp_path / "Dockerfile").write_text(f"FROM scratch\nCOPY . .\n{instruction}\n", "utf-8")
+    generate(tmp_path, {"build": "."})
+    assert read_lines(tmp_path / ".dockerignore") == [line for line in DATA if line not in left_out]
+
+
+def test_neither_git_nor_a_build_at_the_top_of_the_repository_takes_a_private_log(tmp_path):
+    top = tmp_path / "repository"
+    (top / "log/shared_data/history").mkdir(parents=True)
+    subprocess.run(["git", "init", "-q", top], check=True)
+    for directory in tmp_path, top:
+        (directory / "Dockerfile").write_text("FROM scratch\nCOPY . .\n", "utf-8")
+    votesync(top / "log", "generate", "--nodes", "1", "--clients", "0")
+    for name in "shared_data/output.txt", "shared_data/history/a.jsonl", "team.votesync", "log-20270101T000000Z.tar.gz":
+        (top / "log" / name).touch()
+    seen = subprocess.check_output(["git", "ls-files", "--others", "--exclude-standard", "log"], cwd=top, text=True)
+    assert seen.split() == ["log/.dockerignore", "log/.gitignore", "log/compose.yml"]
+    assert {"log/shared_data/output.txt", "**/?*.votesync"} <= set(read_lines(top / ".dockerignore"))
+    assert not (tmp_path / ".dockerignore").exists()
