@@ -16,6 +16,7 @@ import java.nio.file.Path;
 import java.security.KeyStore;
 import java.security.cert.CertificateFactory;
 import java.util.List;
+import java.util.TreeMap;
 import java.util.UUID;
 import java.util.regex.Pattern;
 import javax.net.ssl.SSLContext;
@@ -89,11 +90,15 @@ public class Client {
      */
     String deliver(String request) throws IOException, InterruptedException {
         long deadline = System.currentTimeMillis() + PATIENCE;
+        var errors = new TreeMap<String, String>();
         while (true) {
             String reply = send(request);
-            boolean isFinal = reply.endsWith("}") && !reply.contains("\"retry\":true");
-            if (isFinal || System.currentTimeMillis() > deadline) {
+            if (reply.endsWith("}") && !reply.contains("\"retry\":true")) {
                 return reply;
+            }
+            errors.put(nodes.get(node), reply);
+            if (System.currentTimeMillis() > deadline) {
+                return errors.toString();
             }
             if (socket != null) {
                 socket.close();

@@ -95,13 +95,18 @@ func (c *client) send(req request) (reply, error) {
 // the same, so the cluster writes the message once however often it arrives.
 func (c *client) deliver(req request) reply {
 	deadline := time.Now().Add(c.patience)
+	errors := map[string]string{}
 	for {
 		rep, err := c.send(req)
 		if err != nil {
 			rep = reply{Retry: true, Error: err.Error()}
 		}
-		if !rep.Retry || time.Now().After(deadline) {
+		if !rep.Retry {
 			return rep
+		}
+		errors[c.nodes[c.node]] = rep.Error
+		if time.Now().After(deadline) {
+			return reply{Error: fmt.Sprint(errors)}
 		}
 		if c.conn != nil {
 			c.conn.Close()

@@ -48,10 +48,13 @@ async function sendRequest(request) {
 // The number stays the same, so the cluster writes the message once however often it arrives.
 async function append(request) {
   const deadline = Date.now() + patience;
+  const errors = new Set();
   while (true) {
     if (socket === null) connectToNextNode();
     const reply = await sendRequest(request);
-    if (!reply.retry || Date.now() > deadline) return reply;
+    if (!reply.retry) return reply;
+    errors.add(reply.error);
+    if (Date.now() > deadline) return { error: [...errors].join("; ") };
     socket.destroy();
     socket = null;
     await sleep(100);

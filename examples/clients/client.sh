@@ -43,6 +43,7 @@ send_request() {
 }
 
 while IFS= read -r text || [[ $text ]]; do
+  text=${text%$'\r'}
   text=${text//\\/\\\\}
   text=${text//\"/\\\"}
   text=${text//$'\t'/\\t}
@@ -58,7 +59,7 @@ while IFS= read -r text || [[ $text ]]; do
   done 2>/dev/null
 
   if [[ $reply != '{"ok":true'* ]]; then
-    echo "message $seq was not acknowledged: ${reply:-no node of the access file answers}" >&2
+    echo "message $seq was not acknowledged: ${reply:-no node answers, or the access file is outdated}" >&2
     exit 1
   fi
 done

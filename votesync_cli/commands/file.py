@@ -157,7 +157,8 @@ def _read_project_file(global_options: GlobalOptions, project: ComposeProject, c
     if not follow and project.node_kind.is_built_in and project.output.exists() and not is_whole(project.output):
         _require_healthy_node(global_options, project)
     if project.node_kind.is_built_in and may_be_edited(project.output) and _differs_from_journals(project):
-        raise CommandFailed("The file was changed after the nodes stopped.", f"Run {format_command('up')}, and they repair it.")
+        hint = f"Move it aside, and run {format_command('up')}. The nodes then write it again."
+        raise CommandFailed(f"{project.output} was changed after the nodes stopped.", hint)
     with contextlib.ExitStack() as stack:
         engine = None
         hosts = check_hosts_file(global_options, project)

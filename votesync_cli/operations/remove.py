@@ -12,7 +12,7 @@ from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, ServiceStat
 from votesync_cli.cluster.engines.context import open_engine
 from votesync_cli.cluster.engines.parallel import change_in_parallel
 from votesync_cli.cluster.project import journals, removal
-from votesync_cli.cluster.project.key_directory import remove_keys
+from votesync_cli.cluster.project.key_directory import claim_keys, remove_keys
 from votesync_cli.cluster.project.ownership import describe_other_cluster, require_own_data
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.state import Intent
@@ -124,6 +124,8 @@ def remove_cluster(
         release_spare_copy(project)
     if volumes and project.nodes and not (left_on_hosts or project.paths.list_recorded_projects()):  # they share the keys
         remove_keys(project.paths)
+    else:
+        claim_keys(project.paths)  # so that they are removed if the user replaces them next
     other_containers = () if project.services else list_other_containers(engine, project)
     removed = [service.service for service in services]
     return RemovalResult(removed, others, run, other_containers, discards_hosts, bool(left_on_hosts))

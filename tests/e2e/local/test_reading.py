@@ -14,6 +14,7 @@ import votesync
 from tests.e2e.local.cluster import use_own_ports
 from tests.support.waiting import LIMIT, LOOPS, run, until
 from votesync.entries import EntryParser
+from votesync_cli.cluster.project.lasting_ports import list_lasting_ports
 
 FAULTS = [
     ("kill {node}", "start {node}"),
@@ -140,6 +141,12 @@ def test_file_ends_on_a_quiet_log_when_its_pipe_is_closed(cluster, access, is_re
         assert process.stderr.read() == ""
 
 
+def test_a_private_log_has_ports_that_follow_from_its_name(make_cluster):
+    cluster = make_cluster("lasting", 1)
+    cluster.up("--clients", "0", "--tls")
+    assert int(cluster.rows("access")[0]["nodes"]["0"].partition(":")[2]) in list_lasting_ports(cluster.project.name, 0)
+
+
 @pytest.mark.parametrize("how", ["restore", "fresh"])
 def test_readers_are_told_when_the_log_was_replaced(make_cluster, tmp_path, how):
     cluster = start(make_cluster("replaced", 1))
@@ -202,8 +209,9 @@ def test_a_file_that_was_edited_after_a_clean_stop_is_not_read_but_a_copied_one_
     assert "votesync up" in cluster.cli("file", "--messages", code=1).stderr
     with pytest.raises(TimeoutError, match="votesync up"):
         list(votesync.open(cluster.directory, timeout=0.2).read())
+    file.rename(cluster.directory / "edited.txt")
     cluster.cli("up")
-    until(lambda: b"12.50" in file.read_bytes(), "the file is repaired")
+    until(lambda: b"12.50" in file.read_bytes(), "the file is written again")
 
 
 def test_a_file_that_was_cut_after_a_clean_stop_is_not_read(make_cluster):

@@ -34,6 +34,20 @@ def has_own_link(paths: StatePaths) -> bool:
     return os.path.islink(paths.tls) and Path(os.readlink(paths.tls).removeprefix("\\\\?\\")) == _read_path(paths.key_record)
 
 
+def claim_keys(paths: StatePaths) -> bool:
+    """Return whether votesync's link leads to this project's own keys. A project that was moved takes them over here.
+
+    Raises: EnvironmentFault.
+    """
+    if not (has_own_link(paths) and os.path.isdir(paths.tls)):
+        return False
+    user = _read_path(paths.tls / _USER)
+    if user and is_same_path(StatePaths(user).tls, paths.tls):
+        return is_same_path(user, paths.root)
+    _write_path(paths.tls / _USER, paths.root.resolve())
+    return True
+
+
 def prepare_key_directory(paths: StatePaths, cluster: str) -> None:
     """Let `.votesync/tls` lead to a directory of this project alone. One that the user has placed stays.
 
@@ -41,11 +55,7 @@ def prepare_key_directory(paths: StatePaths, cluster: str) -> None:
     """
     earlier = _read_path(paths.key_record)  # before the link is looked at, which another `up` may be making
     if earlier and has_own_link(paths):
-        user = _read_path(earlier / _USER)
-        if user and is_same_path(user, paths.root):
-            return
-        if earlier.is_dir() and not (user and is_same_path(StatePaths(user).tls, earlier)):  # the project was moved
-            _write_path(earlier / _USER, paths.root.resolve())
+        if claim_keys(paths):
             return
         with translate_os_errors(paths.tls):
             is_from_swarm = paths.operator_keys.is_dir()  # whose nodes accept no other keys
@@ -54,7 +64,7 @@ def prepare_key_directory(paths: StatePaths, cluster: str) -> None:
             if is_from_swarm:
                 shutil.copytree(earlier, paths.tls, ignore=shutil.ignore_patterns(".*"), dirs_exist_ok=True)
                 return
-        cause = "belong to the project that this one was copied from" if user else f"are not in {earlier}"
+        cause = "belong to the project that this one was copied from" if earlier.is_dir() else f"are not in {earlier}"
         print_note(f"The keys {cause}, so there are new ones. Make each access file again, with {format_command('access')}.")
     elif not os.path.lexists(paths.tls):
         _remove_if_unused(paths, earlier)  # the user has removed the link, to replace the keys
@@ -65,6 +75,7 @@ def prepare_key_directory(paths: StatePaths, cluster: str) -> None:
 def remove_keys(paths: StatePaths) -> None:
     """Remove the keys that votesync keeps outside the project, and the link to them. Raises: EnvironmentFault."""
     if has_own_link(paths):
+        claim_keys(paths)
         with translate_os_errors(paths.tls):
             paths.tls.unlink()
     if not os.path.lexists(paths.tls):

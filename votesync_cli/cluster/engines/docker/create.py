@@ -5,7 +5,6 @@ The dictionaries are those of the Docker Engine API (`POST /containers/create`, 
 
 import math
 import os
-import zlib
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
@@ -13,7 +12,6 @@ from pathlib import PurePath, PurePosixPath
 from typing import Any, cast
 
 from node_runtime.file_system import is_same_path
-from node_runtime.protocol.messages import MAX_NODES
 from votesync_cli.cluster.engines.base import EXITED_STATES, ContainerFacts, ServiceState, State
 from votesync_cli.cluster.engines.cluster_id import cluster_id_variables
 from votesync_cli.cluster.engines.docker import labels
@@ -38,7 +36,6 @@ from votesync_cli.cluster.project.spec import CLIENT_PORT, LOOPBACK
 HOST_USER_NAMESPACE = "host"  # the `userns_mode` in which a container has the user ids of this machine
 ROOT_USERS = {"", "0", "0:0", "root", "root:root"}
 SECOND = 1_000_000_000  # nanoseconds
-_LASTING_PORTS = range(20_000, 30_000)  # below those that the kernel hands out
 _SIGKILL_EXIT_CODE = 137  # the exit code of SIGKILL
 
 
@@ -160,12 +157,6 @@ def _host_config(project: ComposeProject, service: Service, isolation: Isolation
     if service.mem_limit is not None:
         config["Memory"] = service.mem_limit
     return config
-
-
-def list_lasting_ports(project: ComposeProject, node: int) -> list[int]:
-    """Return the ports for a node of a private log, the preferred one first. An access file needs the same one at each `up`."""
-    first = zlib.crc32(project.name.encode()) + node
-    return [_LASTING_PORTS[(first + attempt * MAX_NODES) % len(_LASTING_PORTS)] for attempt in range(8)]
 
 
 def _published_ports(service: Service, isolation: Isolation, lasting_port: int = 0) -> Sequence[Port]:

@@ -353,7 +353,8 @@ class LocalEngine(Engine, Processes):
     def _assign_ports(self, project: ComposeProject, state: LocalState, previous: PortMap) -> None:
         """Give each service its ports. A node that is no longer in the compose file keeps its own until it is removed."""
         take = partial(self._reservations.choose, str(_engine_dir(project)), avoid_time_wait=not project.node_kind.is_built_in)
-        assigned = services.assign_ports([separate_links(project, service) for service in project.services], previous, take)
+        wanted = [separate_links(project, service) for service in project.services]
+        assigned = services.assign_ports(wanted, previous, take, project.name if project.is_secured else "")
         state.ports = {name: ports for name, ports in previous.items() if ports and name in state.records} | assigned
 
     def _reserve_ports(self, project: ComposeProject, lifecycle: Lifecycle, name: str) -> list[int]:

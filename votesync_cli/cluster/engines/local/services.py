@@ -10,6 +10,7 @@ import shutil
 import sys
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
+from itertools import chain
 from pathlib import Path
 
 from node_runtime import platform
@@ -18,6 +19,7 @@ from votesync_cli.cluster.engines.base import PortInUse
 from votesync_cli.cluster.engines.cluster_id import cluster_id_variables
 from votesync_cli.cluster.engines.local.ports import LAST_PORT, address_rewriter
 from votesync_cli.cluster.engines.local.state import PortMap, ServiceRecord
+from votesync_cli.cluster.project.lasting_ports import list_lasting_ports
 from votesync_cli.cluster.project.node_kinds import is_runtime_command
 from votesync_cli.cluster.project.peer_addresses import has_direct_peers, make_address_variables
 from votesync_cli.cluster.project.services import OUTPUT_VARIABLE, ComposeProject, Service
@@ -70,11 +72,13 @@ def node_ports(service: Service) -> dict[str, int]:
     return {name: int(service.environment.get(name) or first + service.id) for name, first in _DEFAULT_PORTS.items()}
 
 
-def assign_ports(services: Sequence[Service], previous: PortMap, reserve: Callable[[int, bool], bool]) -> PortMap:
+def assign_ports(
+    services: Sequence[Service], previous: PortMap, reserve: Callable[[int, bool], bool], private_log: str = ""
+) -> PortMap:
     """Assign a loopback port to each port that a service listens on: the same number, or the next free one.
 
     `previous` assignments are kept. Published ports are assigned first, and exactly as in the compose file. `reserve` is called
-    with a port and whether it is published.
+    with a port and whether it is published. A `private_log` with this name gets lasting client ports.
 
     Raises: EnvironmentFault if a published port is in use, or no port is left.
     """
@@ -88,7 +92,8 @@ def assign_ports(services: Sequence[Service], previous: PortMap, reserve: Callab
         if port in assigned[name]:
             continue
         taken = {mapped for ports in (*previous.values(), *assigned.values()) for mapped in ports.values()}
-        candidates = range(port, LAST_PORT + 1) if published is None else (published,)
+        lasting = list_lasting_ports(private_log, node.id) if private_log and str(port) == str(node.client_port) else []
+        candidates = chain(lasting, range(port, LAST_PORT + 1)) if published is None else (published,)
         free = next((number for number in candidates if number not in taken and reserve(number, published is not None)), None)
         if free is None and published is not None:
             raise PortInUse(

@@ -146,11 +146,18 @@ def test_neither_git_nor_a_build_at_the_top_of_the_repository_takes_a_private_lo
     (top / "log/shared_data/history").mkdir(parents=True)
     subprocess.run(["git", "init", "-q", top], check=True)
     for directory in tmp_path, top:
-        (directory / "Dockerfile").write_text("FROM scratch\nCOPY . .\n", "utf-8")
+        (directory / "Dockerfile").write_text("FROM scratch\nRUN rm -rf /var/lib/apt/lists/*\nCOPY . .\n", "utf-8")
     votesync(top / "log", "generate", "--nodes", "1", "--clients", "0")
-    for name in "shared_data/output.txt", "shared_data/history/a.jsonl", "team.votesync", "log-20270101T000000Z.tar.gz":
+    for name in "shared_data/output.txt", "shared_data/history/a.jsonl", "../team.votesync", "../log-20270101T000000Z.tar.gz":
         (top / "log" / name).touch()
-    seen = subprocess.check_output(["git", "ls-files", "--others", "--exclude-standard", "log"], cwd=top, text=True)
-    assert seen.split() == ["log/.dockerignore", "log/.gitignore", "log/compose.yml"]
+    seen = subprocess.check_output(["git", "ls-files", "--others", "--exclude-standard"], cwd=top, text=True)
+    assert [name for name in seen.split() if not name.endswith("ignore")] == ["Dockerfile", "log/compose.yml"]
     assert {"log/shared_data/output.txt", "**/?*.votesync"} <= set(read_lines(top / ".dockerignore"))
     assert not (tmp_path / ".dockerignore").exists()
+
+
+def test_only_the_access_file_that_the_dockerfile_copies_gets_into_the_image(tmp_path):
+    (tmp_path / "Dockerfile").write_text("FROM scratch\nCOPY keys/reader.votesync /\nRUN rm -f *.votesync\n", "utf-8")
+    for _ in range(2):
+        votesync(tmp_path, "generate", "--nodes", "1", "--clients", "0")
+    assert read_lines(tmp_path / ".dockerignore")[-2:] == ["**/?*.votesync", "!**/reader.votesync"]

@@ -89,6 +89,17 @@ def test_neither_new_keys_nor_down_v_leave_old_ones(lab, keys):
     assert not list(keys.iterdir())
 
 
+@pytest.mark.parametrize("replaces_keys", [False, True])
+def test_a_moved_project_leaves_no_old_keys_either(lab, keys, replaces_keys):
+    moved = lab.rename(lab.with_name("moved"))
+    if replaces_keys:
+        votesync(moved, "down", "--engine", "local")
+        (moved / ".votesync/tls").unlink()
+        votesync(moved, *PRIVATE)
+    votesync(moved, "down", "-v", "--engine", "local")
+    assert not list(keys.iterdir())
+
+
 def test_a_directory_in_the_project_stays(tmp_path, keys):
     (tmp_path / ".votesync/tls").mkdir(parents=True)
     votesync(tmp_path, *PRIVATE)
