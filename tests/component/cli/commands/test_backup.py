@@ -154,7 +154,8 @@ def test_the_users_settings_come_back_and_the_rest_is_named(lab, empty):
     for name, data in (files | {"rows/table": b"", "conf/notes": b""}).items():
         (lab.directory / name).parent.mkdir(exist_ok=True)
         (lab.directory / name).write_bytes(data)
-    assert lab.rows(*BACKUP)[0]["left_out"][3:] == ["the data of the service db", ".dockerignore", "conf/notes", "rows"]
+    left_out = lab.rows(*BACKUP)[0]["left_out"]
+    assert left_out[3:] == ["the data of the service db", ".dockerignore", ".gitignore", "conf/notes", "rows"]
     assert "conf/notes, rows" in empty.cli(*RESTORE).stdout
     assert {name: (empty.directory / name).read_bytes() for name in files} == files
 

@@ -64,7 +64,7 @@ def test_tls_makes_the_file_and_the_histories_of_a_cluster_private(lab):
     has_run(lab.project)
     write_file(lab.directory / "shared_data/history/send.jsonl", "message")
     lab.cli(*GENERATE, "--tls")
-    assert list_open_files(lab.directory) == [".dockerignore", "compose.yml"]
+    assert list_open_files(lab.directory) == [".dockerignore", ".gitignore", "compose.yml"]
 
 
 def test_with_tls_another_directory_than_shared_data_keeps_its_mode(lab):

@@ -39,7 +39,8 @@ def archive(original):
 
 
 @pytest.fixture
-def empty(tmp_path):
+def empty(tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_STATE_HOME", os.devnull)  # the keys then stay in the directory whose crashes are replayed
     return Workspace(tmp_path / "new")
 
 

@@ -129,8 +129,8 @@ def test_the_log_of_a_cluster_has_no_token_key_value_or_message(tmp_path):
     (tmp_path / "compose.override.yml").write_text("services: {cluster_sync_1: {environment: [KEY=$PASSWORD]}}\n")
     try:
         printed = run("up", "--nodes", "3", "--clients", "0", "--tls") + run("send", f"{SECRET} message")
-        tokens = [file.read_text() for file in tmp_path.rglob("*token*")]
-        keys = [file.read_text() for file in tmp_path.rglob("*key*") if file.is_file()]
+        tokens = [file.read_text() for file in tmp_path.glob(".votesync/tls/*/*token")]
+        keys = [file.read_text() for file in tmp_path.glob(".votesync/tls/*/key.pem")]
     finally:
         printed_by_down = run("down")
     log = "\n".join(re.findall("debug: .*", printed + printed_by_down))
