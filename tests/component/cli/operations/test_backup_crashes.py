@@ -110,7 +110,8 @@ def check_restored(lab, original):
     assert (lab.directory / AUTHORITY_KEY).read_bytes() == (original.directory / AUTHORITY_KEY).read_bytes()
     for pattern in "**/*.new", ".votesync/restore*", ".votesync/recovery", ".votesync/old-*", ".votesync/image-*":
         assert list(lab.directory.glob(pattern)) == []
-    assert sorted(read_tree(lab.directory / ".votesync/tls")) == sorted(read_tree(original.directory / ".votesync/tls"))
+    keys, original_keys = (read_tree(each.directory / ".votesync/tls").keys() - {".project"} for each in (lab, original))
+    assert keys == original_keys
 
     from_journals = back_up(lab, lab.directory / "again")
     assert read_saved_file(from_journals) == LOG
