@@ -106,6 +106,7 @@ class ChaosRun:
     is_healed: bool = False  # `undo` has ended every fault
     have_clients_ended: bool = False
     have_nodes_ended: bool = False
+    has_restarted_nodes: bool = False
     has_repeated_clients: bool = False  # it has started clients without histories again, since all had finished before it
     growth: FileGrowth = field(init=False)
     outcomes: list[FaultRecord] = field(default_factory=list)
@@ -501,6 +502,9 @@ class ChaosRun:
         lives = judge_lives((Entry("see", each) for each in services if each.role == "node"), self.project.node_kind)
         fates = (Fate.RUNNING, Fate.RESTARTED) if self.controls_clients else (Fate.RUNNING, Fate.RESTARTED, Fate.FINISHED)
         working = {life.service.service for life in lives if life.fate in fates and life.service.restarts < _LOOP_RESTARTS}
+        if not self.project.node_kind.is_built_in:
+            working |= {each.service for each in services if each.state == "restarting" and each.restarts <= 1}
+        self.has_restarted_nodes = any(life.service.restarts for life in lives)
         lost = {node.name for node in self.project.nodes}.difference(working, self._down)
         for name in sorted(lost - self.lost_nodes):
             self.print_step(f"{name} is down, although this test has not taken it down!")

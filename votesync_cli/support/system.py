@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import TextIO
 lazy import atexit
 lazy import ctypes
-lazy import pwd
 lazy import shlex
 lazy import shutil
 lazy import socket
@@ -147,10 +146,8 @@ def find_state_directory(uid: int) -> Path | None:
     is_caller = uid == current_user_ids()[0]  # under sudo, the variables are root's
     if is_caller and os.path.isabs(named := os.environ.get("XDG_STATE_HOME") or os.environ.get("LOCALAPPDATA", "")):
         return Path(named)
-    with suppress_and_log(KeyError):
-        home = Path(os.path.expanduser("~") if is_caller else pwd.getpwuid(uid).pw_dir)
-        return home / ".local" / "state" if home.is_absolute() and os.path.isdir(home) else None
-    return None
+    home = Path(os.path.expanduser("~" if is_caller else f"~{os.environ.get('SUDO_USER') or uid}"))
+    return home / ".local" / "state" if home.is_absolute() and os.path.isdir(home) else None
 
 
 def current_user_ids() -> tuple[int, int]:

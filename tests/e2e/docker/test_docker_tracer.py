@@ -334,7 +334,8 @@ def test_a_node_that_sets_the_file_up_and_waits_by_crashing_is_doubted_by_chaos_
     (directory / "compose.yml").write_text(json.dumps(compose), "utf-8")
     result = run_slow_test(directory, 3)
     assert result["reason"] == "restart"
-    assert "(KeyError: 'key'), and were started again by the `restart` policy" in result["sentence"]
+    assert "started again by the `restart` policy" in result["sentence"]
+    assert "(KeyError: 'key')" in result["sentence"]
     assert "(KeyError: 'key')" in votesync(directory, "verify", code=3).stdout
 
 

@@ -25,8 +25,7 @@ def cluster(tmp_path_factory):
     yield cluster
     try:
         assert [cluster.pid(node) for node in range(3)] == pids, "no node has ended"
-        for client in cluster.project.clients:
-            cluster.engine.stop(cluster.project, client.name)
+        cluster.cli("stop", "clients")
         assert "FAIL" not in cluster.cli("verify").stdout
         assert b"forged" not in cluster.data()
         assert b"evil" not in cluster.data()

@@ -26,7 +26,7 @@ def test_with_tls_everything_works_as_without_it_and_wrong_tokens_and_plain_conn
     address = parse_peers("node", f"0={facts['nodes']['0']}")[0]
     with socket.create_connection((address.host, address.port)) as plain:
         plain.sendall(b'{"op":"status"}\n')
-        assert b"ok" not in plain.recv(1000)
+        assert json.loads(plain.recv(1000))["code"] == "tls_required"
     until(lambda: "does not speak TLS" in cluster.cli("tail", "--no-follow", "--json").stdout, "the refusal is in the vote log")
 
     access.write_text(json.dumps(facts | {"token": "not the token of this cluster"}))  # second: nodes log few refusals

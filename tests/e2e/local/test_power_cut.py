@@ -105,7 +105,7 @@ def test_verify_says_what_to_do_about_zero_bytes(make_cluster):
 
 def test_a_cluster_whose_port_was_taken_during_a_power_cut_comes_back_on_another(disk):
     cluster, port = Cluster(disk.root / "power", 1), free_port()
-    cluster.cli("generate", "--nodes", "1", "--clients", "0")
+    cluster.cli("generate", "--nodes", "1", "--clients", "0", "--no-tls")  # with TLS, the port would not be the file's
     compose = cluster.directory / "compose.yml"
     compose.write_text(re.sub(r"\b5000\b", str(port), compose.read_text()))
     cluster.cli("up", "--engine", "local")

@@ -96,7 +96,7 @@ def test_a_kill_excuses_only_the_process_that_it_has_ended(make_cluster):
     cluster.revive(0)  # as `docker start` does, which leaves no record
     cluster.kill(0)
     until(lambda: cluster.has_caught_up(1) and cluster.has_caught_up(2), "the others have a leader")
-    assert "cluster_sync_1 was killed or stopped by something other than" in cluster.rows("verify")[-1]["sentence"]
+    assert json.loads(cluster.cli("verify", "--json", code=3).stdout.splitlines()[-1])["reason"] == "killed"
 
 
 def test_what_runs_keep_has_seen_stays_when_the_engine_forgets_it(make_cluster):

@@ -4,7 +4,7 @@ A life is one run of one container or process. Nothing here compares how close t
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Literal, NamedTuple
 
@@ -94,7 +94,8 @@ def judge_lives(entries: Iterable[Entry], kind: NodeKind) -> list[Life]:
         if verb == "end":
             life.is_meant_to_end |= not has_ended(life.service)  # an intent does not explain an end that came before it
         elif not (has_crashed(life.service) and has_ended(service)):
-            life.service = service
+            # The engine has one time for an end, so a life's own end takes the place of the one before it.
+            life.service = replace(service, previous_end=service.previous_end or life.service.previous_end)
         if verb == "start":
             life.is_ours = True
             life.is_meant_to_end &= has_ended(service)
@@ -116,6 +117,9 @@ def _find_fate(life: Life, kind: NodeKind, *, is_absent: bool) -> Fate:
     # The exit codes of votesync's own programs are in docs/reference/exit-codes.md#services.
     has_given_up = is_built_in and service.exit_code == (EnvironmentFault.exit_code if is_node else 1)
     is_crash = has_crashed(service) and not (has_given_up or (is_built_in and service.exit_code == _POWER_CUT))
+    # The first restart of a user's service counts the same, whether or not a look has fallen into the pause before it.
+    if service.state == "restarting" and service.restarts <= 1 and not (life.is_last or is_built_in):
+        return Fate.RESTARTED
     if is_crash and (not life.is_meant_to_end or service.oom_killed or (is_node and is_built_in)):
         return Fate.CRASHED
     if service.restarts:

@@ -148,6 +148,14 @@ def test_only_a_built_in_node_may_be_blamed_for_a_hang_after_an_unexplained_end(
     assert [life.fate for life in list_down(read_lives(containers), containers.project.node_kind)] == fates
 
 
+def test_a_look_in_the_pause_before_the_first_restart_changes_nothing(tmp_path):
+    containers = begin(tmp_path, "of_users_node")
+    waiting = replace(containers.states["cluster_sync_1"], state="restarting", exit_code=1, restarts=1)
+    record_lives(containers.project, [waiting])
+    containers.play("policy")
+    assert list_reasons(containers) == {"restart"}
+
+
 def test_a_run_of_an_earlier_release_keeps_its_stops_when_it_gets_a_record(tmp_path):
     containers = begin(tmp_path, "of_users_node")
     (store.current_run(containers.project).path / store.LIVES).unlink()
