@@ -19,7 +19,7 @@ from votesync_cli.chaos.news import ChaosNews
 from votesync_cli.chaos.plan import TARGET_ROLES, PlannedFault, fault_requests, schedule_table, select_targets, starts_and_ends
 from votesync_cli.chaos.results import FaultRecord
 from votesync_cli.chaos.shortage import MIN_MESSAGES, Gap, find_missing_load
-from votesync_cli.cluster.deploy.fates import Entry, Fate, judge_lives
+from votesync_cli.cluster.deploy.fates import Entry, Fate, awaits_first_restart, judge_lives
 from votesync_cli.cluster.engines.any_engine import fetch_files
 from votesync_cli.cluster.engines.base import EXITED_STATES, Engine, ServiceState
 from votesync_cli.cluster.engines.node_status import query_node_statuses
@@ -503,7 +503,7 @@ class ChaosRun:
         fates = (Fate.RUNNING, Fate.RESTARTED) if self.controls_clients else (Fate.RUNNING, Fate.RESTARTED, Fate.FINISHED)
         working = {life.service.service for life in lives if life.fate in fates and life.service.restarts < _LOOP_RESTARTS}
         if not self.project.node_kind.is_built_in:
-            working |= {each.service for each in services if each.state == "restarting" and each.restarts <= 1}
+            working |= {each.service for each in services if awaits_first_restart(each)}
         self.has_restarted_nodes = any(life.service.restarts for life in lives)
         lost = {node.name for node in self.project.nodes}.difference(working, self._down)
         for name in sorted(lost - self.lost_nodes):

@@ -117,7 +117,7 @@ def _find_fate(life: Life, kind: NodeKind, *, is_absent: bool) -> Fate:
     # The exit codes of votesync's own programs are in docs/reference/exit-codes.md#services.
     has_given_up = is_built_in and service.exit_code == (EnvironmentFault.exit_code if is_node else 1)
     is_crash = has_crashed(service) and not (has_given_up or (is_built_in and service.exit_code == _POWER_CUT))
-    if not is_built_in and _precedes_first_restart(life):
+    if not is_built_in and _has_had_first_restart(life):
         return Fate.RESTARTED
     if is_crash and (not life.is_meant_to_end or service.oom_killed or (is_node and is_built_in)):
         return Fate.CRASHED
@@ -134,9 +134,13 @@ def _find_fate(life: Life, kind: NodeKind, *, is_absent: bool) -> Fate:
     return Fate.GAVE_UP if has_given_up else Fate.ENDED_BY_OTHER
 
 
-def _precedes_first_restart(life: Life) -> bool:
-    """Return whether a look has fallen into the pause before a policy's first restart, which must not change the result."""
-    return life.service.state == "restarting" and life.service.restarts <= 1 and not life.is_last
+def awaits_first_restart(service: ServiceState) -> bool:
+    """Return whether a service is in the pause before its policy's first restart. Seeing that must not change a result."""
+    return service.state == "restarting" and service.restarts <= 1
+
+
+def _has_had_first_restart(life: Life) -> bool:
+    return awaits_first_restart(life.service) and not life.is_last
 
 
 def _follows_unseen_life(life: Life, lives: Iterable[Life]) -> bool:

@@ -133,9 +133,10 @@ def open_authority(state_dir: Path, cluster: str) -> CertificateAuthority:
 
     Raises: EnvironmentFault.
     """
-    directory = StatePaths(state_dir).tls
+    paths = StatePaths(state_dir)
+    directory = paths.tls
     authority = CertificateAuthority(directory, cluster)
-    prepare_key_directory(StatePaths(state_dir), cluster)
+    prepare_key_directory(paths, cluster)
     _restrict_permissions(directory)
     if not authority.ca_file.exists():
         cert, key = _create_certificate(cluster, "authority")

@@ -70,8 +70,9 @@ def _describe_group(code: Code, group: Sequence[tuple[Life, Failure]], *, is_pre
     if code is Code.TRACEBACK:
         text = f"{name_services([failure for _, failure in group])} had an uncaught error"
     text += f" ({escape_for_terminal(error)})" if error and code is not Code.CRASH else ""
+    text += "" if is_present else " earlier in this run"
     # What a built-in node has printed before a kill that it has survived explains nothing.
-    return on_run(code, text + ("" if is_present else " earlier in this run"), () if code is Code.PASSED else lines)
+    return on_run(code, text, () if code is Code.PASSED else lines)
 
 
 def _classify(life: Life, failure: Failure, kind: NodeKind, *, follows_stop: bool) -> Code | None:
