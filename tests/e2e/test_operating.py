@@ -23,7 +23,9 @@ from tests.support.waiting import LIMIT, until
 
 pytestmark = pytest.mark.skipif(not shutil.which("flock"), reason="the guides need the tools of Linux")
 
-BLOCKS = read_blocks("backup.md") | read_blocks("disk-space.md") | read_blocks("monitoring.md")
+BLOCKS = read_blocks("backup.md") | read_blocks("operating.md")
+# A test below runs the first, and test_guides.py the next two. Other tests take the steps of the rest.
+NOT_ROUTINE = {"With TLS", "Compact the journals", "If the file was deleted", "Upgrades", "Lost journals", "Lost hosts"}
 PROMETHEUS = yaml.safe_load((ROOT / "examples/monitoring/prometheus.yml").read_text("utf-8"))
 
 
@@ -139,7 +141,7 @@ def test_routine_work_succeeds_twice(operator, tmp_path):
     assert len(list(tmp_path.glob("backups/*"))) == 3
     files = tmp_path.glob(f"{operator.name}*/shared_data/output*.txt")
     assert set(writer.acknowledged) <= set().union(*map(read_messages, files))
-    assert BLOCKS.keys() - operator.used == {"With TLS"}  # run below
+    assert BLOCKS.keys() - operator.used == NOT_ROUTINE
 
     operator.cli("down")
     with pytest.raises(votesync.NoClusterError):
@@ -151,7 +153,7 @@ def test_routine_work_succeeds_twice(operator, tmp_path):
 @pytest.mark.long
 @pytest.mark.parametrize("operator", ["local", "docker"], indirect=True)
 def test_the_unit_for_a_reboot_starts_nodes_that_were_added_later(operator):
-    (unit,) = read_blocks("boot.md", "ini").values()
+    (unit,) = read_blocks("operating.md", "ini").values()
     operator.run("votesync up --engine docker --nodes 2 --clients 0 --tls --publish 5000")
     operator.cli("up", "--nodes", "3")
     for _ in range(2):

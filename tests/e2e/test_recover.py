@@ -1,4 +1,4 @@
-"""`votesync recover` continues the file of a cluster whose majority is gone (docs/guides/recovery.md)."""
+"""`votesync recover` continues the file of a cluster whose majority is gone (docs/guides/backup.md)."""
 
 import itertools
 import os

@@ -1,4 +1,4 @@
-"""`votesync up` upgrades a cluster that the last release has started, while its clients write (docs/guides/upgrades.md)."""
+"""`votesync up` upgrades a cluster that the last release has started, while its clients write (docs/guides/operating.md)."""
 
 import json
 import os

@@ -1,4 +1,4 @@
-"""The steps in docs/reference/swarm.md let somebody who has lost hosts or the keys erase a cluster."""
+"""The steps in docs/guides/hosts.md let somebody who has lost hosts or the keys erase a cluster."""
 
 import os
 import re

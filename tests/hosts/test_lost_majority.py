@@ -1,4 +1,4 @@
-"""Two of three hosts are gone for good, and the cluster goes on with the third (docs/guides/recovery.md)."""
+"""Two of three hosts are gone for good, and the cluster goes on with the third (docs/guides/backup.md)."""
 
 import pytest
 

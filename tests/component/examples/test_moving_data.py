@@ -1,4 +1,4 @@
-"""The script of docs/guides/disk-space.md stops before it could do harm. `votesync` only records its calls here."""
+"""The script of docs/guides/operating.md stops before it could do harm. `votesync` only records its calls here."""
 
 import os
 import shutil
@@ -23,7 +23,7 @@ def test_nothing_is_moved_from_a_mount_point_or_from_under_a_running_node(tmp_pa
     for name, code in ("votesync", 'echo "$1" >>../calls'), ("mountpoint", f"exit {0 if obstacle == 'mount point' else 32}"):
         (tmp_path / name).write_text(f"#!/bin/sh\n{code}\n")
         (tmp_path / name).chmod(0o755)
-    script = read_blocks("disk-space.md")["Data on another disk"].replace("/srv/lab", ".").replace("/mnt/disk", "../disk")
+    script = read_blocks("operating.md")["Data on another disk"].replace("/srv/lab", ".").replace("/mnt/disk", "../disk")
     with (data / "lock").open("w") as file:
         assert platform.try_lock(file.fileno())
         before = set(lab.rglob("*")), set(tmp_path.iterdir())

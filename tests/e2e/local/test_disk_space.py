@@ -1,4 +1,4 @@
-"""What a cluster keeps beside its file stays within limits (docs/guides/disk-space.md)."""
+"""What a cluster keeps beside its file stays within limits (docs/guides/operating.md)."""
 
 import json
 import secrets

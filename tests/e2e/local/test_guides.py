@@ -43,6 +43,13 @@ def read_opening(guide):
     return examples[: last + 1]
 
 
+def run_section(shell, guide, heading):
+    examples = [example for example in read_examples(guide) if example.heading == heading]
+    assert any(example.shown for example in examples)
+    for example in examples:
+        run(shell, example)
+
+
 def run_opening(shell, guide):
     for example in read_opening(guide):
         run(shell, example)
@@ -52,11 +59,17 @@ def test_the_guide_of_the_library_writes_only_its_own_messages(shell):
     for example in read_examples("client.md"):
         if example.language in ("sh", "python"):
             run(shell, example)
-        if example.heading == "A writer that restarts":
+        if example.heading == "A program that restarts":
             run(shell, example)
     messages = shell.run("votesync file --messages").splitlines()
     assert messages[0] == "paid 12.50"
     assert messages.count("paid 7.00") == messages.count("WARNING shop: The till is empty") == 1
+
+
+def test_the_guide_of_the_library_shows_the_example_client_as_it_is():
+    (shown,) = (example.code for example in read_examples("client.md") if example.language == "js")
+    _header, _, program = (ROOT / "examples/clients/client.mjs").read_text("utf-8").partition("\n\n")
+    assert shown == program
 
 
 def test_a_reader_that_runs_twice_stores_each_message_once(shell):
@@ -69,12 +82,16 @@ def test_a_reader_that_runs_twice_stores_each_message_once(shell):
 
 def test_a_deleted_file_is_written_again(shell):
     shell.run("votesync up --nodes 3 --clients 0")
-    run_opening(shell, "damage.md")
+    run_section(shell, "backup.md", "If the file was deleted")
 
 
-@pytest.mark.parametrize("guide", ["checkpoints.md", pytest.param("chaos.md", marks=pytest.mark.long)])
-def test_a_guide_that_starts_its_own_cluster(shell, guide):
-    run_opening(shell, guide)
+def test_compacted_journals_come_with_a_copy_for_each_node(shell):
+    run_section(shell, "operating.md", "Compact the journals")
+
+
+@pytest.mark.long
+def test_the_guide_on_chaos_starts_its_own_cluster(shell):
+    run_opening(shell, "chaos.md")
 
 
 def test_the_guides_that_look_at_a_run(shell):

@@ -8,7 +8,7 @@ import yaml
 from tests.support.cli import ROOT
 from tests.support.waiting import until
 
-GUIDE = (ROOT / "docs/guides/monitoring.md").read_text("utf-8")
+GUIDE = (ROOT / "docs/guides/operating.md").read_text("utf-8")
 REFERENCE = (ROOT / "docs/reference/metrics.md").read_text("utf-8")
 EXAMPLES = ROOT / "examples" / "monitoring"
 NAME = re.compile(r"votesync_[a-z_]+")

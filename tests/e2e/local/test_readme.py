@@ -8,19 +8,16 @@ import pytest
 
 from tests.e2e.local.tour import ROOT, Shell
 from tests.support.checkout import clone
-from tests.support.guides import is_shown, read_blocks
+from tests.support.guides import is_shown, read_blocks, read_examples
 from tests.support.rules import PASSES_ALL
 from tests.support.waiting import LIMIT
 
 PAGE = (ROOT / "README.md").read_text("utf-8")
 BLOCK = re.compile(r"(?ms)^```(sh|python)\n(.*?)^```")
-WITH_OUTPUT = re.compile(r"(?m)^```sh\n([^`]*)^```\n\n```text\n([^`]*)^```")
+RESIZE, DELETE = (example for example in read_examples("tour.md") if example.heading == "Two more experiments")
 NOWHERE = "unix:///nowhere/docker.sock"
 # What the reader of a command without end waits for before pressing Ctrl-C.
-AWAITED = {
-    "votesync tail": "of 5: majority",
-    "votesync tail --event leader": r"(?s)with the votes of.*with the votes of",  # the elections before and after the kill
-}
+AWAITED = {"votesync tail": "of 5: majority"}
 
 
 def list_project_files(directory):
@@ -33,11 +30,15 @@ def list_lines(block):
 
 
 def commands():
-    """Every command of the page, without its comment, and its program. `make test` would run this suite inside itself."""
+    """Every command of the page, without its comment, and its program. `make test` would run this suite inside itself.
+
+    The last experiments of the tour come before `down`, so that they run on Docker too.
+    """
     lines = []
     for language, block in BLOCK.findall(PAGE):
         lines += list_lines(block) if language == "sh" else [f"python -c {shlex.quote(block)}"]
-    return [line for line in lines if line != "make test"]
+    *lines, down = (line for line in lines if line != "make test")
+    return [*lines, *list_lines(RESIZE.code + DELETE.code), down]
 
 
 def test_no_page_or_example_installs_votesync_by_name():
@@ -70,15 +71,12 @@ def test_the_commands_of_the_readme_work_on_a_clean_clone(tmp_path, request, eng
         assert f"5 nodes and 5 clients on the {engine_name} engine" in printed["votesync up --nodes 5"]
         assert re.search(rf"3 nodes and \d clients on the {engine_name} engine", printed["votesync up --nodes 3"])
         assert "of 5: majority" in printed["votesync tail"]
-        assert printed["votesync tail --event leader"].count("leads term") >= 2, "the elections before and after the kill"
         assert PASSES_ALL in printed["votesync verify"], printed["votesync verify"]
         assert "repair" in printed["votesync verify"].lower()
-        kill, delete = WITH_OUTPUT.findall(PAGE)
-        for block, shown in kill, delete:
-            output = "".join(printed[command].rpartition("ended with")[0] for command in list_lines(block))
-            # A busy machine adds lines, such as further elections.
-            assert is_shown(output, shown.replace("\n", "…")), output
-        assert "Who leads now?" in (tmp_path / "lab/shared_data/output.txt").read_text("utf-8")
+        output = "".join(printed[command].rpartition("ended with")[0] for command in list_lines(DELETE.code))
+        # A busy machine adds lines.
+        assert is_shown(output, DELETE.shown.replace("\n", "…")), output
+        assert "Is it back?" in (tmp_path / "lab/shared_data/output.txt").read_text("utf-8")
         assert "paid 12.50" in (tmp_path / "lab/shared_data/output.txt").read_text("utf-8")
         assert "Hello, class" in (tmp_path / "clone/votesync-demo/shared_data/output.txt").read_text("utf-8")
         assert list_project_files(tmp_path / "clone") == cloned, "the section on Compose begins as in a new clone"
