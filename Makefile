@@ -189,12 +189,14 @@ $(BUILDS_DOCS): docs/requirements.txt | $(RUNS)
 	@touch $@
 
 docs: $(BUILDS_DOCS) ## Build the manual as a site with a search, in build/docs/site; a broken link fails it
-	@$(DOCS_VENV)/bin/python docs/make_site.py
+	@mkdir -p build
+	@$(BIN)/python -m docs.make_configuration --commands-page build/command-options.md
+	@$(DOCS_VENV)/bin/python docs/make_site.py build/command-options.md
 
 python-api: $(TESTS) ## Update docs/reference/python-api.md from the signatures and docstrings
 	@$(BIN)/python -m docs.make_python_api
 
-configuration: $(TESTS) ## Update docs/reference/configuration.md and command-options.md from the source
+configuration: $(TESTS) ## Update docs/reference/configuration.md from the source
 	@$(BIN)/python -m docs.make_configuration
 
 pictures: $(TESTS) ## Redraw the pictures of the README from a real run

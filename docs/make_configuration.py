@@ -1,9 +1,12 @@
-"""Writes docs/reference/configuration.md and command-options.md from the source: `make configuration`.
+"""Writes docs/reference/configuration.md from the source: `make configuration`.
 
 The options are those of `--help`, and the tuning variables are the fields of `Tunables`. Each range is what the product
 answers to an invalid value. The other variables are described here, and tests/test_configuration.py checks them.
+
+With `--commands-page`, it writes the options of each command instead, which `make docs` adds to the site.
 """
 
+import argparse
 import inspect
 import re
 import textwrap
@@ -23,7 +26,6 @@ from votesync_cli.commands.app import COMMANDS, app, load_command
 from votesync_cli.errors import UsageError
 
 PAGE = Path(__file__).parent / "reference" / "configuration.md"
-COMMANDS_PAGE = PAGE.with_name("command-options.md")
 REQUIRED = {"ID": "0", "PEERS": "0=node:6000", "NODES": "0=node:5000"}
 Reader = Callable[[Mapping[str, str]], object]
 
@@ -47,7 +49,7 @@ COMMAND_VARIABLES = {
     "VOTESYNC_SWARM_HEARTBEAT": (
         "the swarm's own",
         "how many seconds pass between two reports of a swarm's host to its managers. Raise it so that"
-        " [short network outages](swarm.md#short-network-outages) restart no nodes",
+        " [short network outages](../guides/hosts.md#short-network-outages) restart no nodes",
     ),
     "NO_COLOR": ("", "any value turns colors off, and so does `TERM=dumb`"),
     "FORCE_COLOR": ("`0`", "1 keeps colors in a pipe, unless they are turned off"),
@@ -77,7 +79,7 @@ NODE_VARIABLES = {
     ),
     "CLUSTER": ("`votesync`", "the cluster's name"),
     "CLUSTER_ID": ("", "the cluster's [identity](../internals/project-states.md#identity)"),
-    "GENERATION": ("`0`", "how often the cluster was [recovered](../guides/recovery.md)"),
+    "GENERATION": ("`0`", "how often the cluster was [recovered](../guides/backup.md#lost-journals)"),
     "BIND": ("`0.0.0.0`", "the address on which both ports listen"),
     "PORT": ("5000 + `ID`", "the port for clients and monitoring tools"),
     "CLUSTER_PORT": ("6000 + `ID`", "the port for other nodes"),
@@ -139,13 +141,11 @@ TEMPLATE = """\
 
 ## Options of every command
 
-Projects with different names are isolated from each other.
-
 `--engine` chooses what runs the services: `docker` for containers, `local` for processes, or `swarm` for containers on
 [several hosts](../guides/hosts.md). The default, `auto`, takes the engine on which the project runs or last ran. For a new
 project, it takes Docker if a Docker Engine answers, and otherwise the local engine.
 
-After `tail`, `-f` means `--follow`. To name a compose file there, write `votesync tail --file other.yml`.
+After `tail`, `-f` means `--follow`, so write `--file` there.
 
 {global_options}
 
@@ -164,14 +164,12 @@ add it to each node's `environment` in `compose.override.yml`, and run `up`. A n
 In lower case, these variables are also keywords of [`Cluster`](../guides/pytest.md). `ELECTION_MAX_MS` has to be more than
 `ELECTION_MIN_MS`, and `HEARTBEAT_MS` at most half of `ELECTION_MIN_MS`.
 
-A large cluster needs longer timeouts: on a machine with two cores, the nodes could not answer all requests for votes before the
-next election begins. So above 16 members, the defaults of `ELECTION_MIN_MS`, `ELECTION_MAX_MS` and `TURN_TIMEOUT_MS` are
-multiplied by (members - 8) / 8. That of `HEARTBEAT_MS` is multiplied by the same factor, but at most by 3. With 64 nodes, an
-election thus begins after 2.8 to 5.6 s. If you change any of these four variables, none of them is multiplied.
+A large cluster needs longer timeouts. So above 16 members, the defaults of `ELECTION_MIN_MS`, `ELECTION_MAX_MS` and
+`TURN_TIMEOUT_MS` are multiplied by (members - 8) / 8. That of `HEARTBEAT_MS` is multiplied by the same factor, but at most
+by 3. If you change any of these four variables, none of them is multiplied.
 
-Each node writes the messages of its own clients, and a round is sorted by time. So the permission to write may have to pass
-back and forth many times, which is slow. If a round would have more than `WRITER_TURNS` turns per writing node, the leader
-makes a separate round for each of these nodes instead. With `WRITER_TURNS=0`, the leader always makes separate rounds.
+If a round would have more than `WRITER_TURNS` turns per writer, the leader makes
+[a separate round for each writer](../internals/decisions.md#8-split-rounds).
 
 {tunables}
 
@@ -185,15 +183,12 @@ makes a separate round for each of these nodes instead. With `WRITER_TURNS=0`, t
 ## Variables of a client
 
 These variables are for the demo clients in the compose file. The clients wait for each other before they send, so that their
-messages compete. `CLIENTS` tells each of them how many to expect. If some never start, the others begin six seconds after the
-last one became ready. A client with a `TIMEOUT` waits at most a quarter of it. On a swarm, the clients do not wait.
+messages compete. If some never start, the others begin after six seconds.
 
 {client}
 """
 COMMANDS_INTRODUCTION = """\
 # Options of each command
-
-<!-- `make configuration` generates this page from the source. -->
 
 [Commands](commands.md) says which command does what. Each one also takes
 [the global options](configuration.md#options-of-every-command), such as `--json`. An argument that several commands have,
@@ -362,5 +357,9 @@ def render_commands_page() -> str:
 
 
 if __name__ == "__main__":
-    PAGE.write_text(render_page(), "utf-8", newline="\n")
-    COMMANDS_PAGE.write_text(render_commands_page(), "utf-8", newline="\n")
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--commands-page", type=Path, metavar="FILE")
+    if commands_page := parser.parse_args().commands_page:
+        commands_page.write_text(render_commands_page(), "utf-8", newline="\n")
+    else:
+        PAGE.write_text(render_page(), "utf-8", newline="\n")

@@ -3,6 +3,9 @@
 The site has the layout of the repository, and every file that its pages link to, so the links work in both places. A source
 file or a directory gets a page that shows it. The navigation follows the sections of docs/README.md. docs/site has what
 we change about the theme: its search, and the layout of code and tables.
+
+The page with the options of each command is only on the site, since it repeats `--help`. The argument names a file with its
+text, because the Python that builds the site cannot import votesync.
 """
 
 import json
@@ -17,6 +20,8 @@ from urllib.parse import urljoin
 
 ROOT = Path(__file__).resolve().parents[1]
 INDEX = Path("docs", "README.md")
+COMMANDS_PAGE = "docs/reference/commands.md"
+OPTIONS_PAGE = "docs/reference/command-options.md"
 ASSETS = ROOT / "docs" / "site"
 IMAGE_SUFFIXES = {".png", ".svg"}
 SOURCE_PAGE_SETTINGS = "---\nhide: [navigation, toc]\nsearch:\n  exclude: true\n---\n"
@@ -111,16 +116,15 @@ def list_navigation(root: Path) -> list[dict[str, Any]]:
     tabs: list[dict[str, Any]] = [{"Start": ["README.md", INDEX.as_posix()]}]
     listed = set()
     for section in (root / INDEX).read_text("utf-8").split("\n## ")[1:]:
-        entries: list[Any] = []
+        entries = []
         for target in follow_links(section, root / INDEX, root)[1]:
             if target in listed:
                 continue
             listed.add(target)
-            if target.is_dir():
-                pages = sorted(page.relative_to(root).as_posix() for page in target.glob("*.md"))
-                entries.append({target.name.capitalize(): pages})
-            else:
-                entries.append(target.relative_to(root).as_posix())
+            page = target.relative_to(root).as_posix()
+            entries.append(page)
+            if page == COMMANDS_PAGE:
+                entries.append(OPTIONS_PAGE)
         tabs.append({section.partition("\n")[0]: entries})
     return tabs
 
@@ -150,12 +154,13 @@ def replace_search(site: Path) -> None:
     (site / "search.json").write_text(json.dumps(index), "utf-8")
 
 
-def main() -> int:
+def main(options_page: Path) -> int:
     """Build the site, and return the exit code."""
     build = ROOT / "build" / "docs"
     if build.exists():
         shutil.rmtree(build)
     write_pages(ROOT, build / "pages")
+    shutil.copyfile(options_page, build / "pages" / OPTIONS_PAGE)
     shutil.copytree(ASSETS, build / "pages" / "assets")
     (build / "mkdocs.yml").write_text(json.dumps({**SETTINGS, "nav": list_navigation(ROOT)}), "utf-8")
     code = subprocess.run([sys.executable, "-m", "zensical", "build", "--strict"], cwd=build, check=False).returncode
@@ -166,4 +171,4 @@ def main() -> int:
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    sys.exit(main(Path(sys.argv[1])))

@@ -1,4 +1,4 @@
-"""docs/reference/configuration.md and command-options.md are current, and every variable is listed with its true default."""
+"""docs/reference/configuration.md is current, and every variable is listed with its true default."""
 
 import re
 
@@ -6,7 +6,6 @@ import pytest
 
 from docs.make_configuration import (
     CLIENT_VARIABLES,
-    COMMANDS_PAGE,
     NODE_VARIABLES,
     PAGE,
     REQUIRED,
@@ -16,6 +15,7 @@ from docs.make_configuration import (
 )
 from node_runtime.protocol.config import TUNABLES, LoadConfig
 from tests.support.cli import ROOT
+from votesync_cli.commands.app import COMMANDS
 
 READERS = [pytest.param(read_node, NODE_VARIABLES, id="node"), pytest.param(LoadConfig.from_env, CLIENT_VARIABLES, id="client")]
 SET_BY_VOTESYNC = {"VOTESYNC_LOCAL", "VOTESYNC_LOCAL_PART", "VOTESYNC_STANDALONE"}  # they mark its own processes and images
@@ -37,9 +37,12 @@ class RecordingEnvironment(dict):
         return super().get(name, default)
 
 
-@pytest.mark.parametrize(("page", "render"), [(PAGE, render_page), (COMMANDS_PAGE, render_commands_page)])
-def test_the_page_says_what_the_source_says(page, render):
-    assert page.read_text("utf-8").splitlines() == render().splitlines(), "run `make configuration`"
+def test_the_page_says_what_the_source_says():
+    assert PAGE.read_text("utf-8").splitlines() == render_page().splitlines(), "run `make configuration`"
+
+
+def test_the_options_on_the_site_have_a_section_for_each_command():
+    assert re.findall(r"(?m)^## `(\w+)`$", render_commands_page()) == sorted(COMMANDS)
 
 
 @pytest.mark.parametrize(("read", "described"), READERS)

@@ -63,7 +63,7 @@ def test_the_commands_in_the_docs_exist_with_their_options(page):
 
 def test_the_page_of_commands_names_each_command_and_each_kind_of_fault():
     tasks, _, faults = (ROOT / "docs/reference/commands.md").read_text("utf-8").partition("## Break and repair")
-    commands = re.findall(r"\[`(\w+)`\]\(command-options\.md#\1\)", tasks)
+    commands = re.findall(r"`(\w+)`", " ".join(re.findall(r"(?m) \| (`.*`) \|$", tasks)))
     assert sorted(commands) == sorted(COMMANDS)
     examples = re.findall(r"`([^`]+)`", " ".join(re.findall(r"(?m)^\| (`.*`) \| ", faults)))
     assert sorted(example.split()[0] for example in examples) == sorted(load_command("fault").commands)
