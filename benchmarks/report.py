@@ -10,7 +10,7 @@ from benchmarks import plots, store, tables
 from benchmarks.procs import ROOT, BenchmarkError
 from benchmarks.store import say
 
-HEADLINE_PARTS = ("jetstream", "commands")
+HEADLINE_PARTS = ("jetstream",)
 LINKED_RESULTS = ("start", "send", "top", "live")  # the page gives their conclusion and a link, but no table
 SHOWN_PARTS = tuple(name for name in tables.RENDERERS if name not in LINKED_RESULTS)
 PAGES: Mapping[Path, Sequence[str]] = {
