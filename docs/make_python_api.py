@@ -25,6 +25,7 @@ Function = ast.FunctionDef | ast.AsyncFunctionDef
 _EMPTY_BODY = ast.parse("...").body
 _SHOWN = ("open", "Log", "Entry", "LogHandler", "Cluster")
 _MADE_BY_OPEN = {"Log"}
+_SUMMARIZED = {"Cluster"}  # its methods do what the commands of the same names do
 _ALIASES = {"Where": "node_runtime.client.places", "HistoryOption": "votesync.settings", "Node": "votesync_cli.lab.cluster"}
 _LIST_PREFIXES = {"Args": "", "Attributes": "", "Raises": "Raises "}
 
@@ -157,6 +158,18 @@ def _make_outline(definition: Definition) -> ast.stmt:
     return outline
 
 
+def _summarize_methods(owner: Definition) -> Iterator[str]:
+    """Yield the signatures of the methods of a class, each with the first paragraph of its docstring."""
+    stubs = []
+    for method in _list_methods(owner):
+        stub = _make_stub(method)
+        summary = method.docstring.partition("\n\n")[0]
+        stub.body = [ast.Expr(ast.Constant(summary))]
+        stubs.append(stub)
+    yield f"These are its methods. `help({owner.name})` also explains their arguments, results and errors."
+    yield _format_code(ast.ClassDef(owner.name, body=stubs))
+
+
 def _describe(definition: Definition, explained: set[str], heading_mark: str = "###") -> Iterator[str]:
     """Yield the paragraphs about a function, or about a class and its methods."""
     yield f"{heading_mark} `{definition.name}`"
@@ -166,6 +179,9 @@ def _describe(definition: Definition, explained: set[str], heading_mark: str = "
     else:
         yield _format_code(_make_outline(definition))
         yield from filter(None, (_format_paragraph(paragraph, explained) for paragraph in paragraphs))
+    if definition.name in _SUMMARIZED:
+        yield from _summarize_methods(definition)
+        return
     for method in _list_methods(definition):
         is_in_python_manual = definition.name == "LogHandler" and hasattr(logging.Handler, _get_name(method.statement))
         if not is_in_python_manual:
