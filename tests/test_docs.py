@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from docs.make_site import list_navigation, write_pages
+from docs.make_site import OPTIONS_PAGE, list_navigation, write_pages
 
 ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
@@ -19,6 +19,11 @@ SOURCE_SUFFIXES = {".py", ".js", ".j2", ".html", ".yml", ".sh"}
 def read_prose(page):
     """Return a page without its code blocks."""
     return re.sub(r"(?s)```.*?```", "", page.read_text("utf-8"))
+
+
+def count_words(page):
+    """Count the words of a page as `wc -w` does."""
+    return len(page.read_text("utf-8").split())
 
 
 @cache
@@ -54,23 +59,27 @@ def test_the_pages_that_help_texts_errors_and_comments_name_exist():
             if path.suffix in SOURCE_SUFFIXES and "released" not in path.relative_to(ROOT).parts:
                 named.update(re.findall(r"\b(docs/[\w/-]+(?:\.md)?)(?:#([\w-]+))?", path.read_text("utf-8")))
     assert len(named) > 20
-    missing = []
-    for name, anchor in named:
-        is_decision = any(ROOT.glob(f"{name}-*.md"))  # cited by its number alone
-        if not is_decision and not exists(ROOT / name, anchor):
-            missing.append(name)
-    assert missing == []
+    assert [f"{name}#{anchor}" for name, anchor in named if not exists(ROOT / name, anchor)] == []
+
+
+def test_the_readme_the_changelog_and_the_manual_stay_within_their_budgets():
+    manual = list(DOCS.rglob("*.md"))
+    assert count_words(ROOT / "README.md") <= 800
+    assert count_words(ROOT / "CHANGELOG.md") <= 3_000
+    assert sum(map(count_words, manual)) <= 62_000
+    assert len(manual) <= 50
 
 
 def test_the_index_lists_every_page():
     listed = {target for target, _ in find_links(DOCS / "README.md")}
-    assert [page.name for page in DOCS.rglob("*.md") if page.name != "README.md" and not {page, page.parent} & listed] == []
+    assert [page.name for page in DOCS.rglob("*.md") if page.name != "README.md" and page not in listed] == []
 
 
 def test_the_site_has_every_page_in_its_navigation_and_every_target_of_a_link(tmp_path):
     write_pages(ROOT, tmp_path)
     navigation = str(list_navigation(ROOT))
     assert [page for page in DOCS.rglob("*.md") if page.relative_to(ROOT).as_posix() not in navigation] == []
+    assert OPTIONS_PAGE in navigation
     targets = {target for page in PAGES for target, _ in find_links(tmp_path / page.relative_to(ROOT))}
     assert [target for target in targets if not target.is_file()] == []
     assert (ROOT / "examples/client.py").read_text("utf-8") in (tmp_path / "examples/client.py.md").read_text("utf-8")
