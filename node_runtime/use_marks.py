@@ -49,6 +49,11 @@ def is_known_whole(output: Path, markers: Path) -> bool:
     return all(file_size(output) >= read_size_at_stop(OsStorage(), directory) for directory in directories)
 
 
+def is_in_use(markers: Path) -> bool:
+    """Return whether a node that runs on this machine looks after the file."""
+    return any(map(is_locked, markers.glob(f"*/{_PREFIX}*")))
+
+
 def is_newer_than_stop(output: Path, markers: Path) -> bool:
     """Return whether a file was written after all nodes had stopped cleanly. Nodes with copies leave no stop mark."""
     with contextlib.suppress(OSError):  # a node is starting

@@ -13,7 +13,7 @@ import typer
 from node_runtime.file_system import file_size
 from votesync.entries import Entry, EntryParser, LogReplaced
 from votesync.read_cursor import Cursor
-from votesync.read_file import is_whole, may_be_edited, read_chunk
+from votesync.read_file import has_running_node, is_whole, read_chunk
 from votesync.read_machine import FILE_IN_DOUBT
 from votesync_cli.cluster.engines.base import RemoteHosts
 from votesync_cli.cluster.engines.context import is_remote, open_engine, read_project
@@ -156,9 +156,9 @@ def _read_project_file(global_options: GlobalOptions, project: ComposeProject, c
     """Yield the project's file. Where one copy ends another can continue, since each is a prefix of the longest."""
     if not follow and project.node_kind.is_built_in and project.output.exists() and not is_whole(project.output):
         _require_healthy_node(global_options, project)
-    if project.node_kind.is_built_in and may_be_edited(project.output) and _differs_from_journals(project):
+    if project.node_kind.is_built_in and not has_running_node(project.output) and _differs_from_journals(project):
         hint = f"Move it aside, and run {format_command('up')}. The nodes then write it again."
-        raise CommandFailed(f"{project.output} was changed after the nodes stopped.", hint)
+        raise CommandFailed(f"{project.output} is not what the nodes have decided.", hint)
     with contextlib.ExitStack() as stack:
         engine = None
         hosts = check_hosts_file(global_options, project)
@@ -210,11 +210,13 @@ def _require_healthy_node(global_options: GlobalOptions, project: ComposeProject
 
 
 def _differs_from_journals(project: ComposeProject) -> bool:
-    """Tell an edit from a copy of the project, which gives the file a new time too."""
+    """Return whether the file has other bytes than the nodes have decided. Its time would hide an edit before their stop."""
     journals = [node.data_dir for node in project.nodes if node.data_dir and (node.data_dir / JOURNAL_DIR).is_dir()]
+    if not (journals and project.output.exists()):
+        return False
     with project.output.open("rb") as stream:
-        known = KnownFile(file_size(project.output), is_final=False)
-        return bool(JournalChecker(stream, journals, known).check().findings.count)
+        result = JournalChecker(stream, journals, KnownFile(file_size(project.output), is_final=False)).check()
+    return bool(result.findings.count) and not result.damaged
 
 
 def _read_local_file(project: ComposeProject, cursor: Cursor, *, whole_lines: bool) -> Generator[bytes, None, int]:

@@ -214,6 +214,16 @@ def test_a_file_that_was_edited_after_a_clean_stop_is_not_read_but_a_copied_one_
     until(lambda: b"12.50" in file.read_bytes(), "the file is written again")
 
 
+def test_a_file_that_was_edited_before_the_stop_is_not_printed(make_cluster):
+    cluster = start(make_cluster("edited", 1))
+    cluster.cli("send", "paid 12.50")
+    with cluster.project.output.open("r+b") as file:
+        file.seek(file.read().index(b"12.50"))
+        file.write(b"9")
+    cluster.cli("stop", "all")
+    assert "votesync up" in cluster.cli("file", "--messages", code=1).stderr
+
+
 def test_a_file_that_was_cut_after_a_clean_stop_is_not_read(make_cluster):
     cluster = start(make_cluster("cut", 1))
     cluster.cli("send", "paid")

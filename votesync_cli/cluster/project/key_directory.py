@@ -1,7 +1,8 @@
 """Keeps a cluster's keys in the user's state directory, where no build and no commit can take them.
 
 `.votesync/tls` is a link to them. Two records make sure that votesync removes only its own: `.votesync/key-directory` names the
-directory that it has created, and `.project` in there names the `.votesync` that has used it last.
+directory that it has created, and `.project` in there names the `.votesync` that has used it last. The directory's name has the
+inode number of that `.votesync`, which a move keeps and a copy does not.
 """
 
 import os
@@ -41,9 +42,10 @@ def claim_keys(paths: StatePaths) -> bool:
     """
     if not (has_own_link(paths) and os.path.isdir(paths.tls)):
         return False
-    user = _read_path(paths.tls / _USER)
-    if user and is_same_path(StatePaths(user).tls, paths.tls):
+    if user := _find_user(paths):
         return is_same_path(user, paths.root)
+    if _mark_project(paths) not in paths.tls.resolve().name:
+        return False
     _write_path(paths.tls / _USER, paths.root.resolve())
     return True
 
@@ -58,10 +60,11 @@ def prepare_key_directory(paths: StatePaths, cluster: str) -> None:
         if claim_keys(paths):
             return
         with translate_os_errors(paths.tls):
-            is_from_swarm = paths.operator_keys.is_dir()  # whose nodes accept no other keys
+            # A swarm's nodes accept no other keys, and a move to another disk looks like a copy whose original is gone.
+            keeps_keys = paths.operator_keys.is_dir() or (earlier.is_dir() and not _find_user(paths))
             paths.tls.unlink()
             _create_link(paths, cluster)
-            if is_from_swarm:
+            if keeps_keys:
                 shutil.copytree(earlier, paths.tls, ignore=shutil.ignore_patterns(".*"), dirs_exist_ok=True)
                 return
         cause = "belong to the project that this one was copied from" if earlier.is_dir() else f"are not in {earlier}"
@@ -82,6 +85,16 @@ def remove_keys(paths: StatePaths) -> None:
         _remove_if_unused(paths, _read_path(paths.key_record))
 
 
+def _find_user(paths: StatePaths) -> Path | None:
+    """Return the `.votesync` that has used the linked keys last, if it still has a link to them."""
+    user = _read_path(paths.tls / _USER)
+    return user if user and is_same_path(StatePaths(user).tls, paths.tls) else None
+
+
+def _mark_project(paths: StatePaths) -> str:
+    return f"-{paths.root.stat().st_ino}-"
+
+
 def _remove_if_unused(paths: StatePaths, directory: Path | None) -> None:
     with translate_os_errors(directory or paths.key_record):
         if directory and (user := _read_path(directory / _USER)) and is_same_path(user, paths.root):
@@ -97,7 +110,7 @@ def _create_link(paths: StatePaths, cluster: str) -> None:
         return
     with suppress_and_log(OSError, EnvironmentFault):
         make_directory(parent := state / "votesync" / "keys")
-        directory = Path(tempfile.mkdtemp(prefix=f"{cluster[:63]}-", dir=parent))
+        directory = Path(tempfile.mkdtemp(prefix=f"{cluster[:63]}{_mark_project(paths)}", dir=parent))
         try:
             chown_to_invoking_user(directory)
             _write_path(directory / _USER, paths.root.resolve())

@@ -5,7 +5,6 @@ A life is one run of one container or process. The file only grows, so several c
 
 import contextlib
 import json
-import os
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from typing import Any
 
@@ -17,6 +16,7 @@ from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.evidence.runs import store
 from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.support.jsonlines import parse_json_lines, pick_attributes
+from votesync_cli.support.system import sync_path
 
 HEADER = {"votesync": "lives", "format": 1}
 _LIFE_FIELDS = ("container", "previous_end", "may_finish")
@@ -39,6 +39,8 @@ def append_entries(run: store.Run, entries: Iterable[Entry]) -> None:
     """Add entries to a run's record. Raises: OSError, EnvironmentFault."""
     rows = [{"verb": verb, **pick_attributes(service, *store.SERVICE_FIELDS, *_LIFE_FIELDS)} for verb, service in entries]
     append_rows(run, store.LIVES, rows if (run.path / store.LIVES).exists() else [HEADER, *rows])
+    if any(row["verb"] == "end" for row in rows):  # a power cut may follow the act
+        sync_path(run.path / store.LIVES)
 
 
 def append_rows(run: store.Run, name: str, rows: Sequence[dict[str, Any]]) -> None:
@@ -47,8 +49,6 @@ def append_rows(run: store.Run, name: str, rows: Sequence[dict[str, Any]]) -> No
         separate_file(run.path / name)
         with (run.path / name).open("ab", buffering=0) as stream:
             stream.write("".join(json.dumps(row, ensure_ascii=False) + "\n" for row in rows).encode())
-            if any(row.get("verb") == "end" for row in rows):  # a power cut may follow the act
-                os.fsync(stream.fileno())
         chown_to_invoking_user(run.path / name)
 
 

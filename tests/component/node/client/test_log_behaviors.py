@@ -6,14 +6,15 @@ import gc
 import signal
 import threading
 import time
-from itertools import accumulate
+from itertools import accumulate, islice
+from types import SimpleNamespace
 
 import pytest
 
 import votesync
 from node_runtime.client import background
 from node_runtime.client.credentials import NO_CREDENTIALS, Access
-from node_runtime.client.places import ClusterLocation
+from node_runtime.client.places import ClusterLocation, Locator
 from node_runtime.load.sender import Sender, SendJob
 from node_runtime.protocol.config import Address
 from tests.support.gateway_node import FakeNode, texts
@@ -220,6 +221,16 @@ async def test_invariant_118_pending_posts_are_written_and_have_their_results(co
         assert [post.result().seq for post in posts] == list(range(1, 1501))
         await user.call("close")
     assert complaints() == []
+
+
+def test_the_wait_at_exit_keeps_its_deadline_while_no_cluster_is_found(tmp_path, monkeypatch):
+    monkeypatch.setattr(background, "EXIT_TIMEOUT_S", 0.5)
+    writer = SimpleNamespace(session=SimpleNamespace(is_ready=False, has_connected=False))
+    deadlines = set()
+    for call in islice(drain.Drain(writer, Locator(tmp_path)).plan_calls(), 3):
+        deadlines.add(call.deadline)
+        call.error = TimeoutError("no cluster")
+    assert len(deadlines) == 1
 
 
 @each_ending

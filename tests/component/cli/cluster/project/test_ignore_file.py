@@ -116,11 +116,19 @@ def test_a_declared_file_is_listed_without_its_directory(tmp_path):
     assert read_lines(tmp_path / ".dockerignore") == [".votesync", *files]
 
 
-def test_nothing_is_written_through_a_link_and_the_warning_has_the_lines(tmp_path):
+def test_nothing_is_written_through_a_link(tmp_path):
     (tmp_path / "common").touch()
     (tmp_path / ".dockerignore").symlink_to("common")
-    assert f"Add these lines to it: {' '.join(DATA)}" in " ".join(generate(tmp_path, {"build": "."}).split())
+    assert ".dockerignore is a link" in generate(tmp_path, {"build": "."})
     assert not (tmp_path / "common").read_bytes()
+
+
+@pytest.mark.parametrize("private", ["shared_data/output.txt", "app/writer.votesync", ".votesync/tls/README"])
+def test_a_link_is_refused_once_there_is_something_private_to_copy(tmp_path, private):
+    (tmp_path / ".dockerignore").symlink_to("common")
+    (tmp_path / private).parent.mkdir(parents=True)
+    (tmp_path / private).write_text("x\n", "utf-8")
+    assert "Replace it by a copy" in generate(tmp_path, {"build": "."}, "--tls", code=4)
 
 
 @pytest.mark.parametrize(

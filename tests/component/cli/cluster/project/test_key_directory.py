@@ -73,6 +73,26 @@ def test_a_copy_never_removes_the_keys_of_its_original(lab, removes_link):
     assert read_token(lab) == token
 
 
+@pytest.mark.parametrize("is_started", [False, True])
+def test_a_copy_of_a_moved_project_never_removes_its_keys(lab, is_started):
+    token = read_token(lab)
+    moved = lab.rename(lab.with_name("moved"))
+    other = copy(moved)
+    if is_started:
+        votesync(other, *PRIVATE)
+    votesync(other, "down", "-v", "--engine", "local")
+    votesync(moved, *PRIVATE)
+    assert read_token(moved) == token
+
+
+def test_a_move_to_another_disk_keeps_the_keys(lab):
+    token = read_token(lab)
+    other = copy(lab)
+    shutil.rmtree(lab)
+    votesync(other, *PRIVATE)
+    assert read_token(other) == token
+
+
 def test_a_link_that_leads_nowhere_gets_new_keys(lab, keys):
     token = read_token(lab)
     shutil.rmtree(keys)

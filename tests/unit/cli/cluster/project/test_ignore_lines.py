@@ -21,6 +21,7 @@ FILE = "shared_data/output.txt"
         pytest.param("! shared_data/output.txt", [STATE], id="the file is wanted"),
         pytest.param("!.votesync/image", [STATE, "!.votesync/image", FILE], id="the node's source is wanted"),
         pytest.param("*\n!**/*.pem", [STATE, FILE], id="a wide exception undoes a pattern"),
+        pytest.param(".votesync\nshared_data/output.txt\n!**/*.pem", [STATE], id="a wide exception after our lines"),
         pytest.param(".votesync\n!.votesync/tls/clients", [FILE], id="some keys are wanted"),
     ],
 )
