@@ -1,4 +1,4 @@
-"""Renders the response to /metrics: the values worth alerting on, as OpenMetrics text (docs/guides/monitoring.md)."""
+"""Renders the response to /metrics: the values worth alerting on, as OpenMetrics text (docs/reference/metrics.md)."""
 
 from collections import Counter
 from collections.abc import Iterable, Mapping

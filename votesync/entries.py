@@ -29,7 +29,7 @@ class Entry(NamedTuple):
 
     Attributes:
         text: The text of the message.
-        session: The name of its writer. It is empty if the line in the file names none, as the assignment's clients may do.
+        session: The name of its client. It is empty if the line in the file names none, as the assignment's clients may do.
         time: When the message was sent, by its sender's clock. If `session` is empty, the time is unknown too, and this
             is 1970-01-01.
         node: The id of the node through which the message was sent.

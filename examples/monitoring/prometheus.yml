@@ -1,6 +1,6 @@
 # In the project:    votesync up --nodes 3 --publish 5000
 # In this directory: prometheus --config.file=prometheus.yml
-# Each node is a target: node I has port 5000 + I. For nodes with TLS, see docs/guides/monitoring.md.
+# Each node is a target: node I has port 5000 + I. For nodes with TLS, see docs/guides/operating.md#monitoring.
 rule_files:
   - alerts.yml
 scrape_configs:

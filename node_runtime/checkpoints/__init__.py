@@ -1,4 +1,4 @@
 """Background tasks for checkpoints and repairs, run in small parts between the steps of the core.
 
-See docs/guides/checkpoints.md.
+See docs/guides/operating.md#compact-the-journals.
 """

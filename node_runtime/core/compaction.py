@@ -1,6 +1,6 @@
 """Log compaction: when a node deletes old rounds, and how it continues from another node's checkpoint (invariants 93 to 96).
 
-A checkpoint is Raft's snapshot (section 7 of the paper; docs/guides/checkpoints.md). This module only makes the decisions.
+A checkpoint is Raft's snapshot (section 7 of the paper). This module only makes the decisions.
 Writing, transferring and verifying checkpoints is slow file work, which `node_runtime.checkpoints` does in background tasks.
 """
 

@@ -192,7 +192,7 @@ def maintain(core: CoreState) -> None:
         core.out.compare.append(Compare(file.scrubbed, core.upto.copied, reopen=False, scrub=True))
 
 
-# --- a copy of the file on every node (docs/internals/decisions/0010) ---
+# --- a copy of the file on every node (decision 10) ---
 
 
 def describe_file(core: CoreState) -> str:

@@ -1,4 +1,4 @@
-"""Changes of the cluster's members, one node at a time (invariants 75 to 83; docs/internals/decisions/0009).
+"""Changes of the cluster's members, one node at a time (invariants 75 to 83; decision 9).
 
 This follows chapter 4 of the thesis. A change is a round that holds the complete new list of members. It takes effect as soon
 as it is appended, and is undone if that round is truncated. The leader adds a node as a learner, and promotes it to voter once

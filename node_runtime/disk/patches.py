@@ -1,4 +1,4 @@
-"""Patches: files with decided rounds that replace a damaged part of the journal's segments (docs/guides/damage.md).
+"""Patches: files with decided rounds that replace a damaged part of the journal's segments (docs/guides/backup.md#damage).
 
 A segment cannot be repaired in place, because only this node knew how its rounds were grouped into frames. So the damaged bytes
 stay, and reads and replays take the rounds from the patch. A patch has a header, frames like a segment, and an end marker.

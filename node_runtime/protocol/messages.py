@@ -21,7 +21,7 @@ KEY_SIZE = 32  # a public key is identified by its SHA-256
 GENESIS: Digest = bytes(DIGEST_SIZE)  # the parent digest of the first round
 
 # The highest level of the log format that this version supports. At level 1, journals may be compacted
-# (docs/internals/decisions/0011).
+# (decision 11).
 LEVEL = 1
 
 # Special values of `Fetch.checkpoint`, which otherwise is the round of a checkpoint.

@@ -38,7 +38,7 @@ _MEMBER = struct.Struct("<B?16sB")  # node id, whether it votes, journal, length
 _ADDRESS = re.compile(rb"[A-Za-z0-9_.:\[\]-]*\Z")
 
 # A list of members starts with a node id. A first byte that is too large for an id is a tag instead
-# (docs/internals/decisions/0011).
+# (decision 11).
 _FIRST_TAG = bytes((MAX_NODES,))
 _LEVEL_TAG = bytes((254, LEVEL))  # the log has this level from here on; this tag comes first
 _REVOKED_KEY_TAG = b"\xff"  # a revoked key follows

@@ -1,4 +1,4 @@
-"""Bit rot: flips one bit of a stopped node's journal, only where the journal can detect it (docs/internals/decisions/0004)."""
+"""Bit rot: flips one bit of a stopped node's journal, only where the journal can detect it (decision 4)."""
 
 from typing import TYPE_CHECKING
 

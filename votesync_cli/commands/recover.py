@@ -60,7 +60,7 @@ def recover(global_options: GlobalOptions, yes: YesOption = False) -> CommandRes
     """Continue the file with a new cluster after most nodes have lost their journals, or have journals older than the file.
 
     Shows what survived and what may be lost. With --yes, it removes the old services and prepares the same number of new
-    nodes, which `votesync up` starts. No journal or file is deleted. See docs/guides/recovery.md.
+    nodes, which `votesync up` starts. No journal or file is deleted. See docs/guides/backup.md#lost-journals.
 
     Examples:
       votesync recover          only show what survived

@@ -1,4 +1,4 @@
-"""The HTTP handler for monitoring tools, which serves /health and /metrics (docs/guides/monitoring.md).
+"""The HTTP handler for monitoring tools, which serves /health and /metrics (docs/guides/operating.md#monitoring).
 
 Each connection serves one request. As in the other protocols, an incomplete request has a deadline.
 """

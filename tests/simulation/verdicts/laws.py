@@ -4,7 +4,7 @@
 2. A corrupted run fails if its evidence is complete.
 3. More evidence never turns FAIL into PASS.
 4. A diagnosis names the first line that was changed. With complete evidence, one change gets one diagnosis, which names its
-   kind. docs/internals/verdicts.md has the two exceptions, and `MIN_EXACT_SHARE` limits how often they may be needed.
+   kind. docs/internals/testing.md has the two exceptions, and `MIN_EXACT_SHARE` limits how often they may be needed.
 """
 
 import tempfile

@@ -1,6 +1,6 @@
 """Changes the members of a running cluster to match its compose file, one node at a time, while clients keep writing.
 
-The cluster itself decides who is a member (docs/internals/decisions/0009). This module only asks the leader for the next
+The cluster itself decides who is a member (decision 9). This module only asks the leader for the next
 change.
 """
 

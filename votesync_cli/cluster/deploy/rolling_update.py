@@ -112,7 +112,7 @@ def _wait_for_members(rollout: Rollout, working: Set[str], absent: set[str], *, 
             return ()  # some settings, such as TLS, work only once all nodes have them
     hint = (
         f"Run {format_retry(has_started=True)} again to continue,"
-        " or add --no-wait to recreate the others anyway (docs/guides/upgrades.md)."
+        " or add --no-wait to recreate the others anyway (docs/guides/operating.md#upgrades)."
     )
     raise TimedOut(_describe_absence(lagging[0]), prepend_fault_hint(hint, members))
 

@@ -22,7 +22,7 @@ from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_lo
 lazy from node_runtime.first_members import list_first_members
 
 REPLACED = (
-    b"replaced\n"  # the content of a node's marker file if a new journal may replace the old (docs/internals/decisions/0005)
+    b"replaced\n"  # the content of a node's marker file if a new journal may replace the old (decision 5)
 )
 LOCK = "lock"  # in the data directory; a running node holds a lock on it
 

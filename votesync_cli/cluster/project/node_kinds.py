@@ -1,4 +1,4 @@
-"""Decides what the nodes of a project or of a recorded run are (docs/internals/architecture.md).
+"""Decides what the nodes of a project or of a recorded run are.
 
 The decision is made once, when the project or the run is loaded. Callers ask for the fact that they need, such as
 `project.node_kind.is_built_in`. No other module looks at a command to find out whose program it runs.

@@ -276,7 +276,7 @@ def _find_obstacles_to_move(survey: Survey, advice: _Advice) -> Iterator[Project
         step = f"To keep both, run {format_command(f'up --engine {change.local_engine}')}, or choose another name with -p NAME."
         if survey.has_services:
             yield ProjectDiagnosis(ProjectState.IN_USE, explanation, step)
-        step += " To go back to the swarm's, see docs/reference/swarm.md."
+        step += " To go back to the swarm's, see docs/guides/hosts.md."
         step += f" To replace the swarm's, whose data stays in its old volumes, run {recover}. {advice.start_over}"
         yield ProjectDiagnosis(ProjectState.TWO_CLUSTERS, explanation, step)
     if survey.has_services:  # existing services already have their data

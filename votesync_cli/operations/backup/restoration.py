@@ -230,7 +230,7 @@ def _require_free_name(engine_name: str, project: ComposeProject, identity: str 
     flags = ProjectFlags(project.name, engine=engine_name)  # the directory may have lost its record of the engine
     removal = f"{format_command('down', flags)} in its directory. If you have moved that directory, move it back for this"
     if engine_name in selection.REMOTE_ENGINES:
-        removal = f"{format_command('down -v', flags)} in its directory. If that is lost, see docs/reference/swarm.md"
+        removal = f"{format_command('down -v', flags)} in its directory. If that is lost, see docs/guides/hosts.md"
     raise _NameTaken(
         f"A cluster named {project.name} exists on the {engine_name} engine.",
         f"To restore beside it, add -p with another name. To replace it, first run {removal}.",

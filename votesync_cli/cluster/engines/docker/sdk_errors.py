@@ -116,7 +116,7 @@ _TRANSLATIONS = (
     _Translation(
         r"swarm does not have a leader",
         "More than half of the swarm's managers have to be up for this, and they are not.",
-        "Bring them back. If they are gone for good, see docs/guides/recovery.md.",
+        "Bring them back. If they are gone for good, see docs/guides/backup.md#lost-journals.",
     ),
     _Translation(
         r"this node is not a swarm manager",

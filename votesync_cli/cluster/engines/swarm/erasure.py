@@ -182,4 +182,4 @@ def _read_released(project: ComposeProject, swarm: SwarmFacts) -> list[str]:
 
 
 def _make_refusal(problem: str, hint: str) -> CheckFailed:
-    return CheckFailed(f"{problem}, so nothing was erased.", f"{hint} If that is impossible, see docs/reference/swarm.md.")
+    return CheckFailed(f"{problem}, so nothing was erased.", f"{hint} If that is impossible, see docs/guides/hosts.md.")

@@ -141,7 +141,7 @@ def _check_credentials(project: ComposeProject, records: list[dict[str, str]], *
             f"A project named {project.name} is in this swarm, started from another directory or with other keys.",
             "If that is another project, give this one another name (-p NAME). Otherwise restore .votesync/tls. If that is"
             f" lost, run {format_command('down')}, then {format_retry()}: the cluster continues with new keys."
-            " Without a compose file, see docs/reference/swarm.md#erasing-a-cluster.",
+            " Without a compose file, see docs/guides/hosts.md#erasing-a-cluster.",
         )
     files = authority.token_file, authority.read_token_file
     tokens = {labels.file_name(project, file.name, file.read_bytes()) for file in files}
