@@ -11,10 +11,13 @@ LOOPS = ["asyncio", *(["uvloop"] if importlib.util.find_spec("uvloop") else [])]
 def until(condition, what):
     """Wait until `condition` holds, and return its value; the test fails with `what` if it never does."""
     deadline = time.monotonic() + LIMIT
-    while not (value := condition()):
-        assert time.monotonic() < deadline, f"waited {LIMIT:g} s in vain: {what}"
-        time.sleep(0.02)
-    return value
+    while True:
+        began = time.monotonic()
+        if value := condition():
+            return value
+        now = time.monotonic()
+        assert now < deadline, f"waited {LIMIT:g} s in vain: {what}"
+        time.sleep(min(0.5, max(0.02, 2 * (now - began))))  # a condition that runs a command must not keep a core busy
 
 
 async def eventually(condition):

@@ -12,15 +12,16 @@ from tests.support.run_builders import FakeCluster, sample_run, verdict_rows
 from votesync_cli.commands.app import app
 
 Open = Callable[..., Page]
+BROWSERS = "chromium-headless-shell", "chromium", "google-chrome"  # the first draws no toolbar for each page
 TIMEOUT_MS = 60_000  # for a busy machine
 
 
 @pytest.fixture(scope="module")
 def browser():
     """One browser for all tests of a module."""
-    program = shutil.which("chromium") or shutil.which("google-chrome")
+    program = next(filter(None, map(shutil.which, BROWSERS)), None)
     if program is None:
-        pytest.skip("there is no chromium on this machine (Debian: apt install chromium)")
+        pytest.skip("there is no chromium on this machine (Debian: apt install chromium-headless-shell)")
     expect.set_options(timeout=TIMEOUT_MS)  # assertions do not take the timeout of the page
     with sync_playwright() as player:
         chromium = player.chromium.launch(executable_path=program)

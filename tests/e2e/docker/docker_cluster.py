@@ -78,8 +78,13 @@ def project_tags(project):
 
 def wipe(project):
     """Remove what a test left of its own project, by label."""
-    for name in containers(project):
-        docker("rm", "-f", "-v", name)
+
+    def remove_containers():  # Docker refuses one that it is removing already, such as a tracer that has just ended
+        if names := containers(project):
+            subprocess.run(["docker", "rm", "-f", "-v", *names], capture_output=True, timeout=120, check=False)
+        return not names
+
+    until(remove_containers, f"the containers of {project} are removed")
     for name in networks(project):
         docker("network", "rm", name)
     remove_tags(*project_tags(project))
