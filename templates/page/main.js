@@ -141,6 +141,8 @@ function showFirstScene() {
 
 /** @param {Live} live */
 async function connect(live) {
+  // A new server has a new key, and a browser loads nothing for an address that differs only in that.
+  addEventListener("hashchange", () => location.hash.startsWith("#key=") && location.reload());
   const reply = await server.greet();
   if (server.isPresenter) showActions(live);
   if (reply?.guests) {

@@ -29,9 +29,9 @@ RECORD_CAPTIONS = """() => {
 
 
 @contextlib.contextmanager
-def serve(cluster, engine="local"):
+def serve(cluster, engine="local", *options):
     """Run `votesync live` for guests on this machine, and give the addresses that it prints."""
-    words = ["--json", "--engine", engine, "live", "--address", "localhost", "--no-open"]
+    words = ["--json", "--engine", engine, "live", "--address", "localhost", "--no-open", *options]
     process = subprocess.Popen(
         [sys.executable, "-P", "-m", "votesync_cli", *words],
         cwd=cluster.directory,

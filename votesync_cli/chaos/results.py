@@ -35,6 +35,7 @@ class FaultRecord:
             "begun": round(self.begun, 3),
             "ended": round(self.ended, 3),
             "skipped": self.skipped,
+            "title": self.title,
         }
 
 

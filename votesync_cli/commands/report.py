@@ -102,10 +102,8 @@ def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False, run
     run_evidence = reader.evidence
     index = reader.index_votes()
     recording = index.read_outline()
-    if not (run_evidence.file.is_file() or histories or recording.events):
+    if not (run_evidence.file.is_file() or histories or recording.events or run_evidence.services or run_evidence.run):
         hint = f"Start a cluster with {format_command('up')}, or name a recorded run with --run."
-        if run_evidence.is_growing:
-            hint = f"The nodes run, and {format_command('verify')} shows how far they have come."
         raise Inconclusive(f"Nothing to report: there is no {run_evidence.file.name}, no client history and no vote log.", hint)
     has_votes = logs_votes(run_evidence.node_kind, index.list_outline_lines())
     if not has_votes and (recorded := run_evidence.run):
@@ -137,7 +135,9 @@ def _add_custom_nodes(model: RunReport, run_evidence: RunEvidence, run: CustomRu
     """Return the report with what only nodes without vote logs have."""
     containers = sum(len(each.replica_states) or 1 for each in run_evidence.services if each.role == "node")
     own_lines = read_own_lines(run_evidence.file, run_evidence.size)
-    return replace(model, own_lines=own_lines, last_lines=list_last_lines_by_node(run), containers=containers)
+    file_lines = own_lines or read_own_lines(run_evidence.file, run_evidence.size, with_messages=True)
+    model = replace(model, own_lines=own_lines, file_lines=file_lines)
+    return replace(model, last_lines=list_last_lines_by_node(run), containers=containers)
 
 
 def _check_for_report(
@@ -145,7 +145,7 @@ def _check_for_report(
 ) -> tuple[RunEvidence, Report | None, Histories | None]:
     """Return what the report needs of the check. The checker's copy of the votes is large, and is not among that."""
     found = replace(found, file=project_files.relative_to_cwd(found.file))  # the report is read on other machines
-    options = CheckOptions(request=Request(run=run), keeps_logs=True)
+    options = CheckOptions(request=Request(run=run, is_for_page=True), keeps_logs=True)
     if not (found.project or found.directory or found.file.exists()):  # only vote logs or histories were named
         return found, None, read_run_histories(found)
     checked = check_run(found, options)

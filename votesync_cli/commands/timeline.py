@@ -12,7 +12,7 @@ from votesync_cli.errors import Inconclusive, UsageError
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.evidence import EvidenceOverrides
 from votesync_cli.evidence.reading.finders import open_run_evidence
-from votesync_cli.evidence.reading.locate import find_evidence_source
+from votesync_cli.evidence.reading.locate import find_evidence_source, find_test_run
 from votesync_cli.evidence.runs.store import VERDICT
 from votesync_cli.evidence.runs.upgrade import upgrade_record
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
@@ -75,6 +75,7 @@ def timeline(
     """
     scope = _parse_scope(rounds, last)._replace(clients=clients)
     overrides = EvidenceOverrides(history, votes).validated()
+    run = run or (None if history or votes else find_test_run(global_options))
     subject = find_evidence_source(global_options, run, needs_votes=votes is None)
     with open_run_evidence(global_options, subject, overrides) as run_evidence:
         reader = RunReader(run_evidence)

@@ -75,9 +75,9 @@ class VotesyncCommand(ParameterMixin, TyperCommand):
         """List the arguments, without their Python types, and the options under the titles of their `rich_help_panel`."""
         sections: dict[str, list[Any]] = {"Arguments": [(name, text) for name, text in self._arguments() if text]}
         for param in self.params:
-            if param.param_type_name == "option":
+            if param.param_type_name == "option" and (record := param.get_help_record(ctx)):
                 title = getattr(param, "rich_help_panel", None) or "Options"
-                sections.setdefault(title, []).append(param.get_help_record(ctx))
+                sections.setdefault(title, []).append(record)
         for title in sorted(sections, key=_SECTION_ORDER.index):
             records = sections[title]
             if records:

@@ -57,6 +57,7 @@ def verify(
     run: RunOption = None,
     strict: StrictOption = False,
     messages: MessagesOption = None,
+    for_page: Annotated[bool, typer.Option("--for-page", hidden=True)] = False,
 ) -> Report | CommandResult:
     """Check that the shared file has every message once, whole and in order. The exit code is 0 for PASS, 1 for FAIL and 3 for
     INCONCLUSIVE. The rules are in docs/reference/promises.md.
@@ -70,7 +71,7 @@ def verify(
     if strict and self_test:
         raise UsageError("--strict and --self-test cannot be combined.", "Omit one of them.")
     overrides = EvidenceOverrides(history, votes, journals).validated(EnvironmentFault)
-    request = Request(messages, strict, str(run or ""), is_read_only=self_test)
+    request = Request(messages, strict, str(run or ""), is_read_only=self_test, is_for_page=for_page)
     options = CheckOptions(target, request=request, show_progress=partial(_show_progress, global_options))
     other_project = find_other_project(global_options, target) if target is not None else None
     if other_project is not None:

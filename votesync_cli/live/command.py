@@ -18,6 +18,7 @@ import typer
 from votesync_cli.cluster.engines.context import compose_file_path, open_project
 from votesync_cli.commands.options import ClusterOptions, RunOption
 from votesync_cli.commands.up import up
+from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.finders import open_run_evidence
 from votesync_cli.evidence.reading.locate import find_evidence_source, find_test_run
@@ -25,6 +26,7 @@ from votesync_cli.global_options import GlobalOptions
 from votesync_cli.live.guard import Guard
 from votesync_cli.live.run_page import LivePage, RunPage
 from votesync_cli.live.server import build_page_app
+from votesync_cli.output.advice import format_command
 from votesync_cli.output.progress import print_progress
 from votesync_cli.support.debug_log import TimedAction
 from votesync_cli.views.timeline.building import render_whole_run
@@ -52,9 +54,9 @@ def live(
     open_: OpenOption = True,
     address: AddressOption = None,
 ) -> int:
-    """Watch the cluster in the browser, in slow motion, and click on it to break things. Starts one if there is none.
+    """Watch the cluster in the browser, in slow motion, and click on it to break things.
 
-    Ctrl-C closes the page; the cluster keeps running.
+    Without a cluster, it starts votesync's own, or shows the last run of a hand-written project. Ctrl-C closes the page.
 
     Examples:
       votesync live                 the cluster of this directory
@@ -70,12 +72,11 @@ def live(
             guest_url = network.build_guest_url(address or network.choose_address(network.list_adapters()), bound_port)
         guard = Guard(_list_host_names(guest_url), secrets.token_urlsafe(12), is_shared, time.monotonic)
         own_url = f"http://127.0.0.1:{bound_port}{guard.path}"
-        if run := run or find_test_run(global_options):
+        if run := run or find_test_run(global_options) or _find_run_or_start(global_options):
             text = render_recorded_page(global_options, run)
             app = build_page_app(guard, lambda: text)
             on_exit = None
         else:
-            _ensure_cluster(global_options)
             app = page = LivePage(partial(RunPage, global_options, guard, network.build_invitation(guest_url)))
             on_exit = stack.callback(page.close)
             own_url += f"#key={guard.key}"
@@ -116,11 +117,17 @@ def _announce(global_options: GlobalOptions, own_url: str, guest_url: str | None
     print_progress("Press Ctrl-C to close the page. The cluster keeps running.")
 
 
-def _ensure_cluster(global_options: GlobalOptions) -> None:
-    """Start a project that has no services. To start services that have ended would change the run that the user looks at."""
+def _find_run_or_start(global_options: GlobalOptions) -> Path | None:
+    """Start a generated project that has no services. Of a hand-written one, whose start changes its file, return the run."""
     if compose_file_path(global_options).exists():
         with open_project(global_options) as (engine, project):
-            if engine.observe(project):
-                return
+            if engine.observe(project):  # to start services that have ended would change the run that the user looks at
+                return None
+        if project.node_kind.is_hand_written:
+            if isinstance(run := find_evidence_source(global_options, None), Path):
+                return run
+            hint = f"Run {format_command('test')} or {format_command('up')} first."
+            raise Inconclusive("This project does not run, and has no recorded run to show.", hint)
     print_progress("There is no cluster here. Starting one.")
     up(global_options, ClusterOptions())
+    return None

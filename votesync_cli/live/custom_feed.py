@@ -21,6 +21,7 @@ from votesync_cli.views.timeline.page import ROW_MESSAGES
 
 WAIT_US = 1_200_000  # for logs that are late; less than the wait of faults, so that the page's present does not pass a row
 MAX_ROWS = 300  # that a viewer gets at once
+MAX_WHOLE_LINES = 20_000  # of a longer file, the page gets only the first messages of each round
 MAX_STEPS = 20_000  # that wait
 
 
@@ -97,7 +98,7 @@ class ExchangeFeed:
         for steps in exchanges:
             self._count += 1
             self._shown_until = start_of(steps[0])
-            rows.append(build_exchange_row(self._count, steps))
+            rows.append(build_exchange_row(self._count, steps, is_whole=self._last_line <= MAX_WHOLE_LINES))
         return select_recent_rows(rows)
 
     def _date_rounds(self, read_at: int, writes: Sequence[Written]) -> None:

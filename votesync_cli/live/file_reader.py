@@ -74,8 +74,8 @@ class SharedFileReader:
         self._round_count += sum(round_.end is not None for round_ in rounds)
         return rounds
 
-    def read_messages(self, start: int, end: int, keep: str | None = None) -> list[ShownMessage]:
-        """Return the messages between two offsets, if the file has them yet. For `keep`, see `list_shown_messages`."""
+    def read_messages(self, start: int, end: int, keep: str | None = None, *, is_whole: bool = False) -> list[ShownMessage]:
+        """Return the messages between two offsets, if the file has them yet. For the options, see `list_shown_messages`."""
         cursor = self._cursor
         if start < cursor.offset:
             cursor.rewind()
@@ -85,13 +85,13 @@ class SharedFileReader:
                     return []
             with cursor.path.open("rb") as stream:
                 stream.seek(start)
-                text = stream.read(end - start if keep else min(end - start, MAX_ROUND_BYTES))
+                text = stream.read(end - start if keep or is_whole else min(end - start, MAX_ROUND_BYTES))
         except OSError:  # a copy that is being rebuilt
             log_suppressed_error()
             return []
         round_ = next(parse_file_rounds(io.BytesIO(text)), None)
         if round_ is not None:
-            return list_shown_messages(self._renumber(round_, cursor.line_count), keep)
+            return list_shown_messages(self._renumber(round_, cursor.line_count), keep, is_whole=is_whole)
         return []
 
     def _renumber(self, round_: FileRound, line_count: int) -> FileRound:

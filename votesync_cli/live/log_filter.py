@@ -47,7 +47,7 @@ class LogFilter:
                 positions.append(match.start())
             if round_number > previous:
                 previous = round_number
-        self._sampler.highest_round = max(self._sampler.highest_round, previous)
+                self._sampler.note_round(round_number)
         return text if interval == 1 else keep_state_lines(text, positions)
 
     def is_shown(self, event: RoundEvent) -> bool:

@@ -28,7 +28,7 @@ from votesync_cli.live.messages import MessageSender
 from votesync_cli.live.server import LiveHandlers, PageActions, build_page_app
 from votesync_cli.live.watch import ClusterWatcher, LogFacts
 from votesync_cli.support.debug_log import log_suppressed_error
-from votesync_cli.views.timeline.building import render_page_data
+from votesync_cli.views.timeline.building import read_earlier_messages, render_page_data
 
 
 class RunPage:
@@ -42,13 +42,15 @@ class RunPage:
             self._engine_stack = stack.pop_all()
         self._lessons = LessonRunner(global_options, watcher, self.hub)
         send_message = MessageSender(global_options, watcher, self.hub).send
-        actions = PageActions(partial(page_actions.run_action, global_options), send_message, self._lessons.control)
+        actions = PageActions(
+            partial(page_actions.run_action, global_options), send_message, self._lessons.control, watcher.read_whole_round
+        )
         handlers = LiveHandlers(guard, self.hub, actions, invitation)
         self.app = build_page_app(guard, partial(render_live_page, engine, watcher, self.hub), handlers)
         run_verify = partial(
             runner.run_votesync,
             global_options,
-            ["verify", "--json"],
+            ["verify", "--json", "--for-page"],
             nice=2 * VIEWER_NICENESS,
             should_cancel=lambda: watcher.is_busy() or watcher.stopped.is_set(),
         )
@@ -108,10 +110,12 @@ def render_live_page(engine: Engine, watcher: ClusterWatcher, hub: EventHub) -> 
     live = {"lessons": lessons, "engine": engine.name, "isForeign": not project.node_kind.is_built_in, "cursor": cursor}
     live |= {"openedAt": time.time(), "timing": _read_timing(project), "offersFaults": project.node_kind.has_admin_socket}
     live |= {"hasClients": bool(project.clients), "takesMessages": project.takes_requests and project.node_protocol != "text"}
+    rows = list(feed.rows.values())
     data |= {
         "path": str(relative_to_cwd(project.output)),
         "services": dict(NodeNames.of_project(project).services),
-        "rounds": list(feed.rows.values()),
+        "rounds": rows,
+        "earlier": [] if feed.exchanges else read_earlier_messages(project.output, rows),
         "proof": None,
         "notes": [*data["notes"], *watcher.notes],
         "live": live,

@@ -2,7 +2,7 @@
 
 import hashlib
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -37,12 +37,13 @@ class PageActions:
 
     `run_action` takes a command and its arguments, and `control_lesson` an operation and the name of a lesson; both may block.
     `send_message` takes a session ("" for the presenter), a text, a node, and whether to cut that node off first.
-    It returns the answer to the request.
+    It returns the answer to the request. `read_round` returns the messages between two offsets.
     """
 
     run_action: Callable[[str, list[str]], str]
     send_message: Callable[[str, str, int | None, bool], Mapping[str, Any]]
     control_lesson: Callable[[str, str], None]
+    read_round: Callable[[Any, Any], Sequence[Any]]
 
 
 class OriginFilter:
@@ -97,7 +98,7 @@ class LiveHandlers:
         self._hub = hub
         self._actions = actions
         self._invitation = invitation
-        hub.publish("guestsMayWrite", guard.is_shared)
+        hub.publish("guestsMayWrite", guard.is_shared and guard.guests_may_write)
 
     def routes(self) -> list[Route]:
         """Return the routes for the stream of updates and for the page's POST requests."""
@@ -107,6 +108,7 @@ class LiveHandlers:
             "/messages": self._post_message,
             "/lesson": self._post_lesson,
             "/view": self._post_view,
+            "/round": self._post_round,
             "/guests": self._post_guests,
         }
         return [
@@ -145,6 +147,11 @@ class LiveHandlers:
         """Tell the guests what the presenter is looking at."""
         self._hub.publish("view", await self._read_presenter_request(request))
         return JSONResponse({})
+
+    async def _post_round(self, request: Request) -> Response:
+        body = await _read_body(request)
+        start, end = (body.get(name) if type(body.get(name)) is int else -1 for name in ("start", "end"))
+        return JSONResponse(await run_in_threadpool(self._actions.read_round, start, end))
 
     async def _post_guests(self, request: Request) -> Response:
         """Switch the guests' messages on or off."""

@@ -44,7 +44,7 @@ from votesync_cli.live.log_filter import LogFilter, read_state_lines
 from votesync_cli.live.run_change import RunChange
 from votesync_cli.support import system
 from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
-from votesync_cli.views.timeline.page import MAX_LAST_LINES, list_last_lines
+from votesync_cli.views.timeline.page import MAX_LAST_LINES, ROW_BYTES, ShownMessage, list_last_lines
 
 UPDATE_INTERVAL = 0.25  # seconds between two updates
 LOG_DELAY = MAX_WAIT + 2 * UPDATE_INTERVAL  # seconds until what a node has logged is usually on the page
@@ -283,6 +283,11 @@ class ClusterWatcher(threading.Thread):
         feed = self.feed
         lanes = [f"node {node}" for node in range(feed.lane_count)]
         return {"lanes": lanes, "nodes": len(lanes), "began": feed.began or time.time(), "end": feed.end}
+
+    def read_whole_round(self, start: int, end: int) -> list[ShownMessage]:
+        """Return all messages between two offsets, if these are those of a round that the page has."""
+        is_shown = any(row[ROW_BYTES] == [start, end] for row in self.feed.rows.values())
+        return SharedFileReader(self.project.output).read_messages(start, end, is_whole=True) if is_shown else []
 
     def find_rows_of_message(self, number: int, text: str, since: float) -> list[list[Any]]:
         """Return the row of the round that has this message, which the sample of a busy cluster would leave out."""

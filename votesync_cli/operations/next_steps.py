@@ -28,6 +28,7 @@ class Request(NamedTuple):
     run: str = ""  # the value of --run
     can_advise: bool = True  # commands that are suggested would work
     is_read_only: bool = False  # nothing is stored with the run
+    is_for_page: bool = False  # what was observed is stored, but not the result
     command: str = ""  # that of `test`, which has seen the whole run, so that it is judged as it stands
 
 

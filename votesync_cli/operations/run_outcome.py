@@ -71,7 +71,8 @@ def conclude_run(
     `test` is what `chaos` has seen, if this check is its end. Its steps take the place of those of `verify`.
     """
     file, run_evidence, evidence, unanswered = checked
-    stored = run_evidence.read_verdict().read_facts()
+    verdict = run_evidence.read_verdict()
+    stored = verdict.read_facts()
     sha256 = hash_checked_bytes(run_evidence.file, run_evidence.size) if run_evidence.record_directory else ""
     seen = observe_run(run_evidence, unanswered, stored)
     whole = recall_broken_rules(file, run_evidence, stored.broken_rules, sha256)
@@ -93,8 +94,20 @@ def conclude_run(
     broken_rules = list_new_broken_rules(file.failed, stored.broken_rules, sha256, run_evidence.node_kind)
     new = replace(new, tests=tests[len(stored.tests) :], broken_rules=broken_rules)
     if not request.is_read_only:
-        _save_result(run_evidence, report, new, sha256)
-    return report
+        _save_result(run_evidence, report, new, sha256, request)
+    return _prefer_last_result(report, verdict, run_evidence) if request.is_for_page else report
+
+
+def _prefer_last_result(report: Report, verdict: RunVerdict, run_evidence: RunEvidence) -> Report:
+    """Return the report with the last check's result, which knew the user's options, unless that is outdated or better."""
+    last = verdict.conclusion
+    directory = run_evidence.record_directory
+    if last is None or directory is None or last.result is Result.PASS or run_evidence.overrides != NO_OVERRIDES:
+        return report
+    is_worse_now = report.conclusion.result is Result.FAIL and last.result is not Result.FAIL
+    is_current = verdict.is_current(directory, run_evidence.file, run_evidence.size, run_evidence.services)
+    last = last._replace(clause=last.sentence.removeprefix(f"{last.result}: ").removesuffix("."))
+    return replace(report, conclusion=last) if is_current and not is_worse_now else report
 
 
 def _gather_facts(
@@ -244,7 +257,7 @@ def describe_caveat(report: CheckedFile, run_evidence: RunEvidence, *, can_advis
     return f"{fact} To test the current code, {advise_on_sending(project)}."
 
 
-def _save_result(run_evidence: RunEvidence, report: Report, new: StoredFacts, sha256: str) -> None:
+def _save_result(run_evidence: RunEvidence, report: Report, new: StoredFacts, sha256: str, request: Request) -> None:
     """Store a check with its run, unless it rests on other evidence than the run's, or the run is an archive."""
     run = run_evidence.run or run_evidence.last_run
     reason = report.conclusion.reason
@@ -261,6 +274,8 @@ def _save_result(run_evidence: RunEvidence, report: Report, new: StoredFacts, sh
         stamp = OUTDATED
 
     def add_check(verdict: RunVerdict) -> RunVerdict:
+        if request.is_for_page:
+            return verdict.add_facts(new)
         command = "chaos" if new.tests else "verify"
         return replace(verdict.add_facts(new).with_result(report.conclusion, command, report.to_json(), stamp), sha256=sha256)
 

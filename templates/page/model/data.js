@@ -221,7 +221,7 @@ function decodeHold([lane, start, duration, _turn, lastTurn, attempt, isExact]) 
  * @param {any[]} row
  * @returns {Line}
  */
-function decodeLine([number, node, session, text, timestamp, ...ofExchange]) {
+export function decodeLine([number, node, session, text, timestamp, ...ofExchange]) {
   const [writtenAt = 0, fileRound = null, index = 0, isMisplaced = false] = ofExchange;
   return { number, node, session, text, writtenAt, fileRound, index, timestamp, isMisplaced };
 }
@@ -487,6 +487,8 @@ export const data = {
   path: String(embedded.path ?? ""),
   /** @type {[number, string][]} */
   ownLines: embedded.ownLines ?? [], // the end of a recorded file in the user's own format
+  /** @type {{ offset: number, line: Line }[]} the end of the file before the first round */
+  earlier: (embedded.earlier ?? []).map((/** @type {[number, any[]]} */ [offset, row]) => ({ offset, line: decodeLine(row) })),
   /** @type {LastLines} */
   lastLines: embedded.lastLines ?? {},
   /** @type {string[]} */

@@ -3,12 +3,13 @@
 import { messages } from "../control/messages.js";
 import { player } from "../control/player.js";
 import { takeControl } from "../control/presenter.js";
-import { data } from "../model/data.js";
+import { server } from "../control/server.js";
+import { data, decodeLine } from "../model/data.js";
 import { listWrittenLines } from "../model/exchanges.js";
 import { indexAfter } from "../model/numbers.js";
 import { run } from "../model/run.js";
 import { countText, joinWords } from "../model/words.js";
-import { explainRound, isClientNumber } from "./detail.js";
+import { explainRound, isClientNumber, openDetail } from "./detail.js";
 import { $, createButton, createElement, moveFocusByKey, setText } from "./dom.js";
 
 /** @import { Marks } from "../control/lesson.js" */
@@ -47,21 +48,63 @@ function nameSender(session) {
   return session.startsWith("send-") ? "" : session;
 }
 
+/** @param {Line} line */
+function createLineContent(line) {
+  const sender = nameSender(line.session);
+  return [
+    createElement("b", String(line.node), { title: `written through node ${line.node}` }),
+    line.timestamp && createElement("code", line.timestamp),
+    sender && createElement("i", sender),
+    createElement("span", line.text),
+  ];
+}
+
+/**
+ * Give a round all of its messages. A saved page lacks them only if its file is large, and then names a command.
+ * @param {Round} round
+ */
+async function readWholeRound(round) {
+  if (!data.live) {
+    const command = createElement("pre", `votesync file --messages --after ${round.bytes?.start ?? 0}`);
+    openDetail(`Round ${round.number}`, [createElement("p", "The file is too large for this page. To read on:"), command]);
+    return;
+  }
+  const rows = await server.post("round", round.bytes ?? {});
+  if (rows?.length) round.lines = rows.map(decodeLine);
+  filePanel.drawnKey = "";
+  player.requestFrame();
+}
+
+/**
+ * @param {Round} round
+ * @param {Line} line
+ */
+async function explainLine(round, line) {
+  if (data.live && round.bytes && line.text.endsWith("…")) await readWholeRound(round);
+  explainRound(round, round.lines.find(({ number }) => number && number === line.number) ?? line);
+}
+
+/**
+ * Return the rows of the messages before the first round, of which no log of this run tells.
+ * @param {number} limit
+ */
+function createEarlierRows(limit) {
+  const end = run.rounds.find((round) => round.bytes)?.bytes?.start ?? Infinity;
+  const lines = data.earlier.filter(({ offset }) => offset < end).slice(-limit);
+  return lines.map(({ offset, line }) => {
+    const explain = () => openDetail(`“${line.text}”`, [createElement("p", "It is older than the rounds of this page.")]);
+    return createButton(createLineContent(line), explain, { tabindex: -1, "data-entry": `earlier:${offset}` });
+  });
+}
+
 /**
  * @param {Round} round
  * @param {Line} line
  * @param {string} classes
  */
 function createEntry(round, line, classes) {
-  const sender = nameSender(line.session);
-  const content = [
-    createElement("b", String(line.node), { title: `written through node ${line.node}` }),
-    line.timestamp && createElement("code", line.timestamp),
-    sender && createElement("i", sender),
-    createElement("span", line.text),
-  ];
   const isOwn = line.timestamp === String(messages.lastWritten?.timestamp);
-  return createButton(content, () => explainRound(round, line), {
+  return createButton(createLineContent(line), () => explainLine(round, line), {
     title: line.number ? `Line ${line.number.toLocaleString("en")}: why is it here?` : "Why is it here?",
     class: joinWords(classes, isOwn && "mine"),
     tabindex: -1,
@@ -120,7 +163,7 @@ export const filePanel = {
 
   setUp() {
     this.showOwnLines(data.ownLines);
-    if (!data.live && !this.hasOwnLines && !run.rounds.some((round) => round.lines.length)) {
+    if (!data.live && !this.hasOwnLines && !data.earlier.length && !run.rounds.some((round) => round.lines.length)) {
       setText($("path"), data.isCustom ? "No entry is in the file" : "The file is not in this page");
     }
     new ResizeObserver(() => {
@@ -202,6 +245,7 @@ export const filePanel = {
       const isCurrent = run.rounds[index] === scene && isPlayed;
       rows.unshift(...this.createRows(index, isCurrent ? writtenTurns : null, message?.line));
     }
+    if (rows.length < maxRows) rows.unshift(...createEarlierRows(Math.ceil(maxRows) - rows.length));
     if (isPinned) {
       const lastLine = run.rounds.findLast(({ lines }, index) => index <= lastIndex && lines.length)?.lines.at(-1);
       rows.length = rows.findIndex((row) => row.classList.contains("marked")) + 1;
@@ -266,7 +310,12 @@ export const filePanel = {
     }
     if (turns < Infinity) return rows;
     const omitted = (round.count ?? 0) - round.lines.length; // `lines` is only a sample of its messages
-    if (omitted > 0 && round.lines.length) rows.push(createElement("p", `and ${omitted.toLocaleString("en")} more`));
+    if (omitted > 0 && round.lines.length) {
+      const text = `and ${omitted.toLocaleString("en")} more`;
+      rows.push(
+        createButton(text, () => readWholeRound(round), { class: "more", tabindex: -1, "data-entry": `${round.number}:more` }),
+      );
+    }
     rows.push(createElement("hr"));
     return rows;
   },

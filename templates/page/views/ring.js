@@ -78,14 +78,27 @@ function buildNode(id, parent, signs) {
 }
 
 /**
- * Return the text inside a node, and its font size. Of a name that is too long, the end is kept, where services tend to differ.
+ * Return `length` characters of a name. They include the first one in which it differs from the name that is most like it.
+ * @param {string} name
+ * @param {number} length
+ */
+function shortenName(name, length) {
+  const others = Object.values(data.services).filter((other) => other !== name);
+  const common = Math.max(0, ...others.map((other) => name.split("").findIndex((each, index) => each !== other?.[index])));
+  if (common < length - 1) return `${name.slice(0, length - 1)}…`;
+  if (common > name.length - length) return `…${name.slice(1 - length)}`;
+  return `…${name.slice(common, common + length - 2)}…`;
+}
+
+/**
+ * Return the text inside a node, and its font size.
  * @param {string} name
  * @param {number} radius
  */
 function fitName(name, radius) {
   const width = 2.4 * radius; // the number of bold characters that fit, times their font size
   const maxLength = Math.max(3, Math.floor(width / MIN_NAME_SIZE));
-  const text = name.length > maxLength ? `…${name.slice(1 - maxLength)}` : name;
+  const text = name.length > maxLength ? shortenName(name, maxLength) : name;
   return { text, size: Math.min(radius * 0.74, width / text.length) };
 }
 

@@ -60,11 +60,15 @@ function createParagraphs(...texts) {
  * @param {Verdict["quotes"][number]["lines"]} lines
  */
 function createQuote(lines) {
-  const cells = lines.flatMap(({ label, text }, index) => [
-    createElement("b", label === lines[index - 1]?.label ? "" : label),
-    createElement("samp", text),
-  ]);
-  return createElement("blockquote", cells);
+  const nodes = lines.map(({ label }) => /^[\d.]+ s {2}(.+)/.exec(label)?.[1]); // of the steps of two writers
+  const cells = lines.flatMap(({ label, text }, index) => {
+    const attributes = { class: nodes[index] === nodes[0] ? "" : "second" };
+    return [
+      createElement("b", label === lines[index - 1]?.label ? "" : label, attributes),
+      createElement("samp", text, attributes),
+    ];
+  });
+  return createElement("blockquote", cells, { class: nodes[0] ? "steps" : "" });
 }
 
 /** @param {Verdict} result */

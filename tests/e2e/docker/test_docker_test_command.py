@@ -77,7 +77,7 @@ def test_a_token_that_leaves_before_the_write_fails_and_the_other_commands_show_
     assert result["next_step"].endswith(f"votesync test --messages 16 --seed {run['seed']}")
     reported = " ".join(votesync(project, "report").stdout.split())
     assert "came to write too" in reported
-    assert reported.endswith("To test again: votesync test --messages 16")
+    assert reported.endswith(f"votesync test --messages 16 --seed {run['seed']}")
     assert "of the last `votesync test`" in votesync(project, "tail", "--no-follow", code=None).stderr
 
 
@@ -100,6 +100,11 @@ def test_the_next_step_has_the_number_that_was_seen(project, options):
 def test_a_crash_at_the_start_fails_with_its_traceback(project):
     edit(project / "node.py", "me, other =", "typo; me, other =")
     assert "NameError: name 'typo'" in votesync(project, "test", code=1, quotes_errors=True).stdout
+    for command in "report", "timeline":
+        votesync(project, command, "--html", "../page.html")
+        page = (project.parent / "page.html").read_text("utf-8")
+        assert "the project could not be started" in page
+        assert "NameError" in page
 
 
 @pytest.mark.parametrize("mount", ["../outside:/data", "../outside:/more:ro", "{parent}:/more"])

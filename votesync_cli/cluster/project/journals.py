@@ -21,9 +21,7 @@ from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.support.debug_log import log_suppressed_error, suppress_and_log
 lazy from node_runtime.first_members import list_first_members
 
-REPLACED = (
-    b"replaced\n"  # the content of a node's marker file if a new journal may replace the old (decision 5)
-)
+REPLACED = b"replaced\n"  # the content of a node's marker file if a new journal may replace the old (decision 5)
 LOCK = "lock"  # in the data directory; a running node holds a lock on it
 
 

@@ -62,7 +62,9 @@ def read_custom_run(reader: RunReader, index: VoteLogIndex) -> Recording | None:
         times += [message.first_sent_at, last_sent_at]
         if message.answered_at is not None:
             times.append(message.answered_at)
-    end = max(times, default=0)
+    own_start = round(evidence.run.started.timestamp() * 1e6) - clock_origin_us if evidence.run else min(times, default=0)
+    start = min([own_start, *times])
+    end = max(times, default=start)
     recording.base = clock_origin_us
     recorded_nodes = (evidence.run.node_names or range(evidence.run.nodes)) if evidence.run else ()
     members = {*outputs, *recorded_nodes, *(line.node for line in printed)}
@@ -73,14 +75,15 @@ def read_custom_run(reader: RunReader, index: VoteLogIndex) -> Recording | None:
         rounds=list(parse_file_rounds(evidence.file_lines())),
         sections=sections,
         outputs=outputs,
-        start=min(times, default=0),
+        start=start,
         end=end,
         messages=messages,
         printed=printed,
         notes=list(logs.list_notes()),
         names=evidence.node_names,
+        replicas={each.id: len(each.replica_states) for each in evidence.services if each.role == "node"},
         own_offset=earlier[-1].end if earlier else 0,
-        own_start=round(evidence.run.started.timestamp() * 1e6) - clock_origin_us if evidence.run else min(times, default=0),
+        own_start=own_start,
     )
     return recording
 

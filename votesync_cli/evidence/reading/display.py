@@ -11,9 +11,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from node_runtime.protocol.blocks import SEPARATOR
+from votesync_cli.cluster.deploy.fates import Fate
 from votesync_cli.cluster.engines.base import Engine, LogLine
 from votesync_cli.cluster.engines.log_files import read_logs
 from votesync_cli.cluster.project.services import ComposeProject
+from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.errors import Inconclusive, VotesyncError
 from votesync_cli.evidence.reading.earlier_runs import list_own_logs
 from votesync_cli.evidence.reading.evidence import RunEvidence, name_runs
@@ -36,6 +38,7 @@ from votesync_cli.evidence.votelog.clocks import Clocks
 from votesync_cli.evidence.votelog.log_index import WINDOW_ROUNDS, VoteLogIndex
 from votesync_cli.evidence.votelog.log_part import MARGIN_ROUNDS, LogPart, check_part
 from votesync_cli.evidence.votelog.recording import (
+    DOWN_COMMANDS,
     ManualAction,
     list_commanded_downtimes,
     parse_chaos_actions,
@@ -47,6 +50,8 @@ from votesync_cli.support.jsonlines import pick_attributes
 
 _MAX_PART_LINES = 100_000  # all lines of a part are decoded, so the index of the whole logs is faster than a longer one
 _MARGIN_BYTES = 4 << 20  # of the file, in which the rounds before a part are looked for
+
+_ENDINGS = {Fate.CRASHED: "crash", Fate.ENDED_BY_OTHER: "end"}
 
 
 class OtherParts(NamedTuple):
@@ -254,11 +259,16 @@ class RunReader:
         for run in runs:
             for schedule, injected in read_chaos_records(run, self.evidence.project if run is self.evidence.run else None):
                 actions += parse_chaos_actions(schedule, injected, base)
+        for life in () if self.evidence.node_kind.is_built_in else self.evidence.read_lives():  # their peers log no loss
+            if life.service.role == "node" and life.fate in _ENDINGS and (ts := life.service.ended_at):
+                actions.append(
+                    ManualAction(round(ts * 1e6) - base, ts, _ENDINGS[life.fate], node_service_name(life.service.id))
+                )
         actions.sort(key=lambda action: action.time_on_axis(base))
         last_actions = {action.node: action for action in actions}
         for node in self.evidence.services:  # Compose may have started it again, which nobody records
             last = last_actions.get(node.id) if node.role == "node" else None
-            if last and last.command in ("kill", "stop", "pause") and node.started_at and node.started_at > last.ts:
+            if last and last.command in DOWN_COMMANDS and node.started_at and node.started_at > last.ts:
                 actions.append(ManualAction(round(node.started_at * 1e6) - base, node.started_at, "start", last.target))
         return sorted(actions, key=lambda action: action.time_on_axis(base))
 

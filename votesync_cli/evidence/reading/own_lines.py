@@ -27,9 +27,10 @@ class OwnLine(NamedTuple):
 
 
 class OwnLineReader:
-    """Follows a file, and keeps its last `keep` lines (None: all)."""
+    """Follows a file, and keeps its last `keep` lines (None: all), `with_messages` also in the assignment's format."""
 
-    def __init__(self, path: Path, keep: int | None = MAX_PAGE_LINES) -> None:
+    def __init__(self, path: Path, keep: int | None = MAX_PAGE_LINES, *, with_messages: bool = False) -> None:
+        self._with_messages = with_messages
         self._cursor = FileCursor(path, _COMPARED_BYTES)
         self._lines = deque[OwnLine](maxlen=keep)
         self._start_over()
@@ -49,7 +50,7 @@ class OwnLineReader:
         while self._read_chunk(size):
             pass
         may_begin_block = self._cursor.line_count <= 1 and any(find_blocks(self._last_bytes.partition(b"\n")[0] + BODY_START))
-        if self._has_messages or may_begin_block:
+        if (self._has_messages or may_begin_block) and not self._with_messages:
             return []
         if self._is_binary:
             return [OwnLine(0, f"binary data, {plural(min(size, file_size(self._cursor.path)), 'byte')}")]
@@ -63,7 +64,7 @@ class OwnLineReader:
         cursor = self._cursor
         if self._is_binary:  # messages may follow zero bytes, and a new reader would search one chunk for them
             size = max(cursor.offset, min(size, _CHUNK_BYTES))
-        limit = 0 if self._has_messages else min(_CHUNK_BYTES, size - cursor.offset)
+        limit = 0 if self._has_messages and not self._with_messages else min(_CHUNK_BYTES, size - cursor.offset)
         data, starts_over = cursor.read_new_bytes(limit)
         if starts_over:
             self._start_over()
@@ -82,9 +83,9 @@ class OwnLineReader:
         return len(data) == _CHUNK_BYTES or (starts_over and limit < _CHUNK_BYTES)
 
 
-def read_own_lines(path: Path, size: int) -> list[OwnLine]:
+def read_own_lines(path: Path, size: int, *, with_messages: bool = False) -> list[OwnLine]:
     """Return the last lines within `size` bytes, once. Docker mounts a directory for a missing file. Raises: OSError."""
-    return OwnLineReader(path).read_lines(size) if path.is_file() else []
+    return OwnLineReader(path, with_messages=with_messages).read_lines(size) if path.is_file() else []
 
 
 def is_binary_file(path: Path) -> bool:

@@ -206,7 +206,8 @@ def _record_first_lives(engine: Engine, project: ComposeProject, run: store.Run,
     """Record the lives with which a run begins. A node's log ends with its container, except on other hosts."""
     observed = observed or engine.observe(project)
     append_entries(run, assume_entries(observed))
-    containers = {each.service: each.container for each in observed if each.role == "node" and each.container}
+    nodes = (each for each in observed if each.role == "node" and not each.replica_states)  # any replica may stand for all
+    containers = {each.service: each.container for each in nodes if each.container}
     if containers and not engine.hosts:
         store.write_run(replace(run, containers=containers))
 

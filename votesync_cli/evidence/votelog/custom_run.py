@@ -1,7 +1,7 @@
 """The evidence of a run of custom nodes that log no votes: their file, their messages and their output. Does no I/O."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from votesync_cli.cluster.project.node_names import NUMBERED, NodeNames
 from votesync_cli.evidence.votelog.activity import PeerMessage, PrintedLine
@@ -26,6 +26,7 @@ class CustomRun:
     printed: Sequence[PrintedLine] = ()
     notes: Sequence[str] = ()  # on what is missing from `messages` and `printed`
     names: NodeNames = NUMBERED
+    replicas: Mapping[int, int] = field(default_factory=dict)  # by node; 0 for a service with one container
     own_offset: int = 0  # the bytes before it were written before this run
     own_start: int = 0  # when this run began, if there are such bytes. A node that kept running has earlier sections too
 

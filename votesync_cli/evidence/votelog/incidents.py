@@ -152,7 +152,9 @@ def _span_unlogged_fault(fault: ChaosFault, names: NodeNames) -> FaultSpan:
         title = f"kill {', '.join(f'client {client}' for client in fault.targets)}"
         return FaultSpan(fault.start, fault.end, fault.kind, (), (), title, "started")
     nodes = names.name(*fault.targets)
-    title = f"hold a write of {nodes}" if fault.kind == "slow" else f"{fault.kind} on {nodes}, which no node logged"
+    title = f"{fault.kind} on {nodes}, which no node logged"
+    if fault.kind == "slow":
+        title = fault.title or f"delay {nodes}"
     return FaultSpan(fault.start, fault.end, fault.kind, fault.targets, (), title, "healed")
 
 

@@ -22,6 +22,7 @@ from votesync_cli.evidence.votelog.rounds import RoundTrace, RoundView, assemble
 from votesync_cli.support.jsonlines import parse_json_lines
 
 MAX_CLOCK_DRIFT_US = 2_000_000  # microseconds by which wall and monotonic clocks of one boot may drift apart
+DOWN_COMMANDS = "kill", "stop", "pause", "crash", "end"  # the last two come from the record of lives
 _CHAOS_COMMANDS = {"kill": "kill", "stop": "stop", "pause": "pause", "client": "kill"}  # for the faults that stop a process
 
 
@@ -234,6 +235,7 @@ class ChaosFault(NamedTuple):
     start: int
     end: int
     targets: tuple[int, ...]
+    title: str = ""  # as `chaos` has printed it
 
 
 class ManualAction(NamedTuple):
@@ -285,7 +287,9 @@ def parse_chaos_actions(schedule: Iterable[bytes], deeds: Iterable[bytes], base:
         match step.get("kind"), deed:
             case str(kind), {"begun": float(begun), "ended": float(ended), "nodes": list(ids)} if isfinite(begun + ended):
                 targets = tuple(each for each in ids if isinstance(each, int))
-                fault = ChaosFault(kind, round(begun * 1e6) - base, round(ended * 1e6) - base, targets)
+                fault = ChaosFault(
+                    kind, round(begun * 1e6) - base, round(ended * 1e6) - base, targets, str(deed.get("title", ""))
+                )
                 if not deed.get("skipped"):
                     yield from _list_chaos_actions(fault, base)
                 if isinstance(planned := step.get("at"), float) and isfinite(planned):
@@ -321,7 +325,7 @@ def list_commanded_downtimes(actions: Iterable[ManualAction], base: int | None) 
             del unfinished[node]
         if action.command == "restart":
             downtimes.append(Downtime(node, t, t, action.command))
-        elif action.command in ("kill", "stop", "pause"):
+        elif action.command in DOWN_COMMANDS:
             unfinished[node] = len(downtimes)
             downtimes.append(Downtime(node, t, FOREVER, action.command))
     return downtimes

@@ -44,6 +44,12 @@ class Sampler:
     _measured_at: float | None = None
     _measured_round: int = 0
 
+    def note_round(self, number: int) -> None:
+        """Count a round that a line names. A log may begin with any round, so the step to its first one is no rate."""
+        if number and not self.highest_round:
+            self._measured_round = number - 1
+        self.highest_round = max(self.highest_round, number)
+
     def wants_line(self, line: str) -> bool:
         """Return whether to decode a line: every line except those about skipped rounds."""
         if _ROUND_EVENT.search(line) is None:
@@ -52,7 +58,7 @@ class Sampler:
         if match is None:
             return True
         last = int(match[1])
-        self.highest_round = max(self.highest_round, last)
+        self.note_round(last)
         if last <= self.skip_up_to:
             return False
         if self.interval == 1 and last > self._changed_at_round:
@@ -66,7 +72,7 @@ class Sampler:
         if self.interval == 1 or self._previous_interval != self.interval:
             return text
         if last := _LAST_ROUND.match(text):
-            self.highest_round = max(self.highest_round, int(last[1]))
+            self.note_round(int(last[1]))
         return _skipped_lines_pattern(self.interval).sub(b"", text)
 
     def update_rate(self, now: float) -> bool:

@@ -6,6 +6,7 @@ import shutil
 import time
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Any, NamedTuple
 
 from votesync_cli.chaos.explanation import show_violation
@@ -18,6 +19,7 @@ from votesync_cli.errors import BuildFailed, CommandFailed, EnvironmentFault, In
 from votesync_cli.evidence.reading.finders import find_project_evidence
 from votesync_cli.evidence.reading.stall import IDLE_SECONDS
 from votesync_cli.evidence.runs import recorder, store
+from votesync_cli.evidence.runs.verdicts import RunVerdict, update_verdict
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.chaos import add_end_of_file
 from votesync_cli.operations.next_steps import Request
@@ -203,10 +205,20 @@ class _Runs(NamedTuple):
             target = store.create_run_directory(self.project.paths.runs, record.started)
             shutil.copytree(record.path, target, dirs_exist_ok=True)
             record = store.add_run(replace(record, path=target))
+            update_verdict(target, partial(_add_failed_start, outcome.conclusion))
         conclusion = outcome.conclusion
         if conclusion.reason in PAUSE_REASONS:  # without --messages too, since the lines show whether the nodes are done
             outcome = outcome._replace(evidence=[*show_waiting_nodes(self.engine, self.containers, project), *outcome.evidence])
         return outcome._replace(record=record)
+
+
+def _add_failed_start(conclusion: Conclusion, verdict: RunVerdict) -> RunVerdict:
+    """Give a run that has ended before its check the result of the test, with the last lines of the failed services."""
+    if verdict.conclusion:
+        return verdict
+    lines = tuple((failure.state.service, line) for failure in verdict.read_facts().failures for line in failure.output)
+    findings = tuple(replace(each, lines=lines) for each in conclusion.findings)
+    return verdict.with_result(conclusion._replace(findings=findings), "test", [{}])
 
 
 def describe_failed_start(

@@ -6,10 +6,11 @@ from typing import NamedTuple
 from votesync_cli.cluster.project.node_names import NodeNames
 from votesync_cli.evidence.votelog.downtimes import RECORDING_DELAY_US, Downtime
 from votesync_cli.evidence.votelog.events import ClusterEvent, Event, Refused, Vote
-from votesync_cli.evidence.votelog.recording import ManualAction
+from votesync_cli.evidence.votelog.recording import DOWN_COMMANDS, ManualAction
 from votesync_cli.evidence.votelog.wording import merge_reports
 
-DISRUPTIVE_COMMANDS = frozenset({"kill", "stop", "pause", "restart"})
+DISRUPTIVE_COMMANDS = frozenset({*DOWN_COMMANDS, "restart"})
+_CAUSES = {"crash": "by itself", "end": "by something other than votesync"}
 MAX_REFUSED_ROWS = 10
 
 
@@ -36,7 +37,7 @@ def manual_action_rows(
         elif action.command != "fault":  # the nodes log these
             what = action.target if action.node is None else names.name(action.node)
             severity = "bad" if action.command in DISRUPTIVE_COMMANDS else "good"
-            text = f"{what}, {'by chaos' if action.fault else 'manually'}"
+            text = f"{what}, {'by chaos' if action.fault else _CAUSES.get(action.command, 'manually')}"
             if action.fault and chaos_start is not None:
                 text += f" at {action.ts - chaos_start:.2f} s of its schedule"
             yield EventRow(_date_action(action, base, downtimes), action.command, severity, text)

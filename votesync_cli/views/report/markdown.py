@@ -88,9 +88,9 @@ def _output_blocks(model: RunReport) -> Iterator[str]:
     if printed := [f"{name} | {line}" for name, lines in model.last_lines.items() for line in lines]:
         yield "## The last lines of each node"
         yield code_block("\n".join(printed))
-    if model.own_lines:
+    if model.file_lines:
         yield "## The file"
-        yield code_block("\n".join(f"{number:4}  {text}" if number else text for number, text in model.own_lines))
+        yield code_block("\n".join(f"{number:4}  {text}" if number else text for number, text in model.file_lines))
 
 
 def _speed_blocks(model: RunReport) -> Iterator[str]:

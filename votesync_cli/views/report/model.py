@@ -115,6 +115,7 @@ class RunReport:
     has_votes: bool = True  # False for custom nodes that log none; whatever is about votes does not apply to them
     names: NodeNames = NUMBERED
     own_lines: Sequence[OwnLine] = ()  # the end of a file in the user's own format
+    file_lines: Sequence[OwnLine] = ()  # the end of the file of the user's nodes, in any format
     last_lines: Mapping[str, Sequence[str]] = field(default_factory=dict)  # of each node that logs no votes
     containers: int = 0  # of those nodes, some of which may have replicas
 
@@ -156,7 +157,8 @@ class RunReport:
     def to_json(self) -> Iterator[dict[str, Any]]:
         """Yield the report as one JSON object, without the diagrams."""
         values = _to_json_value(replace(self, verdict=None))
-        del values["verdict"], values["names"], values["plotted"], values["own_lines"], values["last_lines"]
+        for shown_only in "verdict", "names", "plotted", "own_lines", "file_lines", "last_lines":
+            del values[shown_only]
         values["highlights"] = [
             _to_json_value(highlight) | {"svg": "", "drawn": bool(highlight.svg)} for highlight in self.highlights
         ]
@@ -242,11 +244,11 @@ def build_report(title: str, evidence: ReportEvidence, notes: tuple[str, ...]) -
 
 
 def _list_first_times(evidence: ReportEvidence) -> list[int]:
-    """Return the times at which the run may have begun. `custom_start` counts only beside a logged event or an action."""
+    """Return the times at which the run may have begun."""
     base = evidence.outline.base or 0
     times = [event.t for event in evidence.outline.events[:1]]
     times += [action.time_on_axis(base) for action in evidence.manual_actions]
-    return [*times, evidence.custom_start] if evidence.custom_start and times else times
+    return [*times, evidence.custom_start] if evidence.custom_start is not None else times
 
 
 def _list_event_rows(evidence: ReportEvidence, incidents: Sequence[Incident], origin: int) -> list[EventRow]:

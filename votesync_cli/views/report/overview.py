@@ -22,9 +22,9 @@ def name_css_class(span: FaultSpan) -> str:
 
 
 def fit_node_names(model: RunReport, nodes: Sequence[int], width: int) -> tuple[list[str], int]:
-    """Return the names of these nodes' lanes, and the margin that they need. A long name keeps its end, with its number."""
-    limit = int(width / 3 / CHAR_WIDTH)
-    names = [name if len(name) <= limit else f"…{name[1 - limit :]}" for name in map(model.names.name, nodes)]
+    """Return the names of these nodes' lanes, and the margin that they need. A long name keeps both of its ends."""
+    half = int(width / 6 / CHAR_WIDTH)
+    names = [name if len(name) <= 2 * half else f"{name[:half]}…{name[1 - half :]}" for name in map(model.names.name, nodes)]
     return names, round(LABEL_CHAR_WIDTH * max(map(len, names), default=0)) + 16
 
 

@@ -173,9 +173,9 @@ def _vote_facts(model: RunReport) -> Iterator[Fact]:
 def _fault_facts(model: RunReport) -> Iterator[Fact]:
     if not model.votes.nodes and not model.fault_spans:
         return
-    delays = Counter(model.names.name(*span.nodes) for span in model.fault_spans if span.is_delay)
-    by_node = ", ".join(f"{count} of {name}" for name, count in sorted(delays.items()))
-    yield Fact("delays", f"{delays.total():,}" if delays else "", f"writes that the slow test held: {by_node}")
+    delays = Counter(span.title for span in model.fault_spans if span.is_delay)
+    by_title = ", ".join(f"{count} × {title}" for title, count in sorted(delays.items()))
+    yield Fact("delays", f"{delays.total():,}" if delays else "", by_title)
     if model.has_only_delays and not model.outages:
         return
     counted = [span for span in model.fault_spans if not (span.kind == "removed" or span.is_same_fault or span.is_delay)]
@@ -183,8 +183,7 @@ def _fault_facts(model: RunReport) -> Iterator[Fact]:
     times = Counter(span.kind for span in model.fault_spans for _ in span.nodes)  # one fault may stop several nodes
     down, paused, removed = times["down"], times["paused"], times["removed"]
     yield Fact("faults", f"{faults.total():,}", ", ".join(f"{count} {kind}" for kind, count in faults.items()))
-    causes = "killed or stopped, or crashed" if model.has_votes else "killed or stopped by a command"
-    yield Fact("times down", f"{down:,}" if down else "", f"a node was {causes}")
+    yield Fact("times down", f"{down:,}" if down else "", "a node was killed or stopped, or crashed")
     yield Fact("times paused", f"{paused:,}" if paused else "", "a node was frozen")
     yield Fact("times removed", f"{removed:,}" if removed else "", "a node left the cluster")
     without_progress = sum(outage.end - outage.start for outage in model.outages)

@@ -1,26 +1,39 @@
 """Builds the timeline and the interactive page of a run, and saves pages."""
 
+import io
 import os
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
+from node_runtime.file_system import file_size
 from votesync_cli.cluster.project import project_files
 from votesync_cli.cluster.project.compose.file import template_file
 from votesync_cli.errors import Inconclusive
 from votesync_cli.evidence.reading.custom import read_custom_run
 from votesync_cli.evidence.reading.display import RunReader
 from votesync_cli.evidence.reading.own_lines import read_own_lines
+from votesync_cli.evidence.votelog.blocks import parse_file_rounds
 from votesync_cli.evidence.votelog.events import RoundEvent
 from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.recording import Recording, add_histories
 from votesync_cli.output.advice import format_command
 from votesync_cli.output.progress import print_progress, track_progress
+from votesync_cli.support.debug_log import suppress_and_log
 from votesync_cli.views.timeline.custom import OVERLAP_RULE, align_with_verdict, draw_custom_run
 from votesync_cli.views.timeline.diagram import WHOLE_RUN, DiagramScope, Timeline, draw_timeline
-from votesync_cli.views.timeline.page import assemble_page, encode_data, list_last_lines_by_node
+from votesync_cli.views.timeline.page import (
+    MAX_WHOLE_BYTES,
+    ROW_BYTES,
+    ShownMessage,
+    assemble_page,
+    encode_data,
+    list_last_lines_by_node,
+)
 from votesync_cli.views.timeline.recorded_page import RecordedPage
 from votesync_cli.views.timeline.verdict import add_violations
+
+EARLIER_BYTES = 64 * 1024  # of the file before its first round, which a page shows too
 
 VerdictRows = Sequence[Mapping[str, Any]]  # what `verify --json` prints
 
@@ -58,18 +71,20 @@ def _write_long_page(reader: RunReader, index: VoteLogIndex, verdict: VerdictRow
     head, _, tail = render_page_data(placeholder).partition(encode_data(placeholder))
     outline = index.read_outline()
     events = [event for event in outline.events if not isinstance(event, RoundEvent)]
-    long_page = RecordedPage(draw_timeline(outline), events, index.rounds, reader.evidence.file_lines())
+    is_whole = reader.evidence.size <= MAX_WHOLE_BYTES
+    long_page = RecordedPage(draw_timeline(outline), events, index.rounds, reader.evidence.file_lines(), is_whole=is_whole)
     long_page.diagram.notes += reader.describe_other_parts()
     yield head + '{"rounds":['
-    separator = ""
+    first_rows: list[list[Any]] = []
     for window in read_windows(index, long_page.shown_rounds):
         if rows := long_page.add_window(window):
-            yield separator + encode_data(rows)[1:-1]  # without the list's brackets
-            separator = ","
+            yield ("," if first_rows else "") + encode_data(rows)[1:-1]  # without the list's brackets
+            first_rows = first_rows or rows
     if has_violations(verdict):
         add_histories(outline, reader.evidence.history_lines())
         add_violations(long_page.diagram, outline, verdict, reader.evidence.file_lines(), long_page.rounds_by_offset)
-    summary = long_page.finish(reader.evidence.title, verdict)
+    earlier = read_earlier_messages(reader.evidence.file, first_rows)
+    summary = {"earlier": earlier, **long_page.finish(reader.evidence.title, verdict)}
     yield "]," + encode_data(summary)[1:] + tail  # without the opening brace, since the object is already open
 
 
@@ -98,14 +113,24 @@ def render_run_page(reader: RunReader, recording: Recording, verdict: VerdictRow
     """Return the timeline as an interactive page, with the file's messages and the verdict."""
     numbers = [span.round for span in timeline.rounds]
     rounds = range(min(numbers, default=0), max(numbers, default=-1) + 1)
-    page = RecordedPage(timeline, recording.events, rounds, reader.evidence.file_lines())
-    rows = page.build_rows(timeline, recording.rounds_by_offset) if timeline.has_votes else page.build_exchange_rows()
     evidence = reader.evidence
-    own: dict[str, Any] = {}
+    page = RecordedPage(timeline, recording.events, rounds, evidence.file_lines(), is_whole=evidence.size <= MAX_WHOLE_BYTES)
+    rows = page.build_rows(timeline, recording.rounds_by_offset) if timeline.has_votes else page.build_exchange_rows()
+    own: dict[str, Any] = {"earlier": read_earlier_messages(evidence.file, rows)} if timeline.has_votes else {}
     if recording.custom is not None:
-        own = {"path": evidence.declared_name, "ownLines": read_own_lines(evidence.file, evidence.size)}
+        own |= {"path": evidence.declared_name, "ownLines": read_own_lines(evidence.file, evidence.size)}
         own["lastLines"] = list_last_lines_by_node(recording.custom)
     return render_page_data({"rounds": rows, **own, **page.finish(reader.evidence.title, verdict)})
+
+
+def read_earlier_messages(file: Path, rows: Sequence[list[Any]]) -> list[tuple[int, ShownMessage]]:
+    """Return the last messages before the rounds of these rows, each with its offset. No log of this run has them."""
+    with suppress_and_log(OSError), file.open("rb") as stream:
+        end = next((row[ROW_BYTES][0] for row in rows if row[ROW_BYTES]), file_size(file))
+        start = stream.seek(max(0, end - EARLIER_BYTES))
+        blocks = [block for round_ in parse_file_rounds(io.BytesIO(stream.read(end - start))) for block in round_.blocks]
+        return [(start + each.offset, ShownMessage(0, each.node, each.session, each.text, each.time)) for each in blocks]
+    return []
 
 
 def render_page_data(data: Mapping[str, Any]) -> str:

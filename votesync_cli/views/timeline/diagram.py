@@ -139,6 +139,7 @@ class Timeline:
         """The time of the last event."""
         last_event = self.points[-1].t if self.points else 0
         times = [last_event, *(line.t for line in self.printed[-1:]), *(message.arrives for message in self.messages)]
+        times += [band.start for band in self.bands if not self.has_votes]  # no event shows that such a node has crashed
         return max([*times, *(arrow.arrives for arrow in self.arrows), *(bar.end for bar in self.bars)])
 
     def lanes_of(self, nodes: Iterable[int]) -> tuple[int, ...]:

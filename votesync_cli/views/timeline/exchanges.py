@@ -67,13 +67,13 @@ def split_exchanges(steps: Iterable[ExchangeStep], breaks: Sequence[int]) -> lis
     return exchanges
 
 
-def build_exchange_row(number: int, steps: Sequence[ExchangeStep]) -> list[Any]:
-    """Return the page's row of an exchange."""
+def build_exchange_row(number: int, steps: Sequence[ExchangeStep], *, is_whole: bool = False) -> list[Any]:
+    """Return the page's row of an exchange, with all of its messages if it `is_whole`."""
     start = start_of(steps[0])
     written = [step for step in steps if isinstance(step, Written)]
     count = sum(len(step.round.blocks) - step.first for step in written)
     span = RoundSpan(number, start, max(map(end_of, steps)), "written", None, count)
-    lines = [line for step in written for line in _describe_lines(step, start)]
+    lines = [line for step in written for line in _describe_lines(step, start, is_whole=is_whole)]
     points = [step for step in steps if isinstance(step, DiagramPoint)]
     points += [
         DiagramPoint(step.t, step.node, "printed", 0, None, step.text) for step in steps if isinstance(step, PrintedLine)
@@ -88,13 +88,14 @@ def build_exchange_row(number: int, steps: Sequence[ExchangeStep]) -> list[Any]:
     return [*build_round_row(span, arrows, bars, points, lines), messages]
 
 
-def _describe_lines(step: Written, start: int) -> Iterator[tuple[Any, ...]]:
+def _describe_lines(step: Written, start: int, *, is_whole: bool) -> Iterator[tuple[Any, ...]]:
     """Yield the first messages of a step, the first unsorted pairs and the last, as `decodeLine` in data.js reads them."""
     blocks = step.round.blocks
     # A lock may never write a separator. That shows once a client has a second message before the first one.
     has_rounds = step.round.start > 0 or step.round.end is not None or len({block.session for block in blocks}) == len(blocks)
     misplaced = {block.line for block in list_misplaced_blocks(blocks)[:MAX_SHOWN_MESSAGES] if has_rounds}
     for index, block in enumerate(blocks[step.first :], step.first):
-        if index - step.first < MAX_SHOWN_MESSAGES or block is blocks[-1] or misplaced & {block.line, blocks[index + 1].line}:
-            (message,) = list_shown_messages(replace(step.round, blocks=(block,)))
+        is_first = is_whole or index - step.first < MAX_SHOWN_MESSAGES
+        if is_first or block is blocks[-1] or misplaced & {block.line, blocks[index + 1].line}:
+            (message,) = list_shown_messages(replace(step.round, blocks=(block,)), is_whole=is_whole)
             yield *message, step.t - start, step.round.ordinal, index, block.line in misplaced

@@ -25,8 +25,10 @@ from votesync_cli.views.timeline.modules import join_modules
 
 MAX_SHOWN_MESSAGES = 12  # messages of a round that are shown
 MAX_SHOWN_CHARS = 200  # characters of a message that are shown: all that the page's form accepts
+MAX_WHOLE_BYTES = 2 * 1024 * 1024  # a saved page has all messages of a file up to this size
 MAX_LAST_LINES = 20  # of each node
 ROW_MESSAGES = 10  # the index of the messages in the row of a round
+ROW_BYTES = 12  # and that of its offsets in the file
 SAME_REPAIR_US = 200_000  # events of one node that are closer than this belong to one repair
 NOT_CHECKED_VERDICT = {"verdict": "", "text": "Not checked yet: votesync verify", "rules": []}
 OUTDATED_VERDICT = {"verdict": "", "text": "Not checked since the run has changed: votesync verify"}
@@ -42,14 +44,12 @@ class ShownMessage(NamedTuple):
     timestamp: str = ""
 
 
-def list_shown_messages(round_: FileRound, keep: str | None = None) -> list[ShownMessage]:
-    """Return the first messages of a round. A later message with the text `keep` is included too."""
+def list_shown_messages(round_: FileRound, keep: str | None = None, *, is_whole: bool = False) -> list[ShownMessage]:
+    """Return all messages of a round, or only the beginnings of the first ones, and of a later one with the text `keep`."""
     kept = [block for block in round_.blocks[MAX_SHOWN_MESSAGES:] if block.text == keep]
-    blocks = [*round_.blocks[:MAX_SHOWN_MESSAGES], *kept[:1]]
-    return [
-        ShownMessage(block.line, block.node, block.session, shorten_text(block.text, MAX_SHOWN_CHARS), block.time)
-        for block in blocks
-    ]
+    blocks = round_.blocks if is_whole else [*round_.blocks[:MAX_SHOWN_MESSAGES], *kept[:1]]
+    texts = (block.text if is_whole else shorten_text(block.text, MAX_SHOWN_CHARS) for block in blocks)
+    return [ShownMessage(each.line, each.node, each.session, text, each.time) for each, text in zip(blocks, texts, strict=True)]
 
 
 def list_last_lines(lines: Sequence[str]) -> list[str]:
@@ -59,8 +59,10 @@ def list_last_lines(lines: Sequence[str]) -> list[str]:
 
 
 def list_last_lines_by_node(run: CustomRun) -> dict[str, list[str]]:
-    """Return the same for each node of a run, by its name."""
-    return {run.names.name(node): list_last_lines(output.lines) for node, output in sorted(run.outputs.items())}
+    """Return the same for each node of a run, by its name. The replicas of a service have one recorded log."""
+    together = {node: f", all {count} replicas" for node, count in run.replicas.items() if count}
+    logs = sorted(run.outputs.items())
+    return {run.names.name(node) + together.get(node, ""): list_last_lines(output.lines) for node, output in logs}
 
 
 def build_round_rows(diagram: Timeline, lines: Mapping[int, Sequence[ShownMessage]]) -> list[list[Any]]:

@@ -22,7 +22,10 @@ MAX_PAGE_ROUNDS = 20_000  # a longer run is sampled: its page has every second, 
 class RecordedPage:
     """The page of a diagram, whose `events` are those that it was drawn from. For a long run, both begin without rounds."""
 
-    def __init__(self, diagram: Timeline, events: Sequence[Event], rounds: range, file_lines: Iterable[bytes]) -> None:
+    def __init__(
+        self, diagram: Timeline, events: Sequence[Event], rounds: range, file_lines: Iterable[bytes], *, is_whole: bool = False
+    ) -> None:
+        self._is_whole = is_whole  # it has all messages of its rounds
         self.diagram = diagram
         self.rounds_by_offset: dict[int, int] = {}
         empty_rounds = sum(isinstance(event, Leader) and event.term > 1 for event in events)  # not logged
@@ -49,7 +52,7 @@ class RecordedPage:
         breaks.update(*((band.start, band.end) for band in diagram.bands if not band.is_open))
         breaks.update(band.start for band in diagram.bands)
         exchanges = split_exchanges(list_steps(diagram, parse_file_rounds(self._file_lines)), sorted(breaks))
-        return [build_exchange_row(number, steps) for number, steps in enumerate(exchanges, 1)]
+        return [build_exchange_row(number, steps, is_whole=self._is_whole) for number, steps in enumerate(exchanges, 1)]
 
     def add_window(self, window: Recording) -> list[list[Any]]:
         """Add the next window of a long run, and return the page's rows for its rounds."""
@@ -102,7 +105,7 @@ class RecordedPage:
             recent.append(found)
             if found.start in offsets:
                 texts.append(found)
-        return {offsets[text.start]: page.list_shown_messages(text.parse(Counter())) for text in texts}
+        return {offsets[text.start]: page.list_shown_messages(text.parse(Counter()), is_whole=self._is_whole) for text in texts}
 
 
 def _find_process_changes(diagram: Timeline) -> Iterator[ProcessChange]:

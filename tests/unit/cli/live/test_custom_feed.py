@@ -46,15 +46,22 @@ def add_round(feed, times):
     feed.add_file_rounds(list(parse_file_rounds(file.splitlines(keepends=True))), NOW * 10**6)
 
 
+def test_a_short_file_is_shown_whole():
+    feed = ExchangeFeed(NOW * 10**6)
+    add_round(feed, range(60))
+    (row,) = take_rows_at(feed, 1500)
+    assert len(row[10]) == 60
+
+
 def test_a_long_round_shows_where_it_is_not_sorted_and_how_it_ends():
     feed = ExchangeFeed(NOW * 10**6)
-    add_round(feed, [*range(20), 5, 30, 31, 32])
+    add_round(feed, [*range(20), 5, *range(30, 10_033)])
     (row,) = take_rows_at(feed, 1500)
     assert [(line[7], line[4], line[8]) for line in row[10][11:]] == [
         (11, "11", False),
         (19, "19", False),
         (20, "5", True),
-        (23, "32", False),
+        (10_023, "10032", False),
     ]
 
 

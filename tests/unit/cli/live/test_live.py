@@ -4,6 +4,7 @@ import json
 import re
 from functools import partial
 from itertools import pairwise
+from types import SimpleNamespace
 
 import pytest
 
@@ -21,6 +22,7 @@ from votesync_cli.live.feed import MAX_ROUNDS, MAX_WAIT, SETTLE_SECONDS, WRITE_T
 from votesync_cli.live.file_reader import SharedFileReader
 from votesync_cli.live.guard import GUEST_PAUSE, MAX_GUEST_RATE, MAX_TEXT, Guard
 from votesync_cli.live.log_filter import read_state_lines
+from votesync_cli.live.server import LiveHandlers
 from votesync_cli.verify.decision import decide
 from votesync_cli.verify.finding import Code, Finding, Question
 from votesync_cli.views.timeline.diagram import ARROW_KINDS, draw_timeline
@@ -409,6 +411,14 @@ def test_the_presenter_can_switch_the_messages_of_guests_off():
     mine = guard()
     mine.guests_may_write = False
     assert mine.check_guest_message("a", "hello") == "The presenter has switched messages off."
+
+
+def test_the_page_of_a_new_run_knows_that_guests_may_not_write():
+    mine = guard()
+    mine.guests_may_write = False
+    published = {}
+    LiveHandlers(mine, SimpleNamespace(publish=published.__setitem__), None, {})
+    assert published == {"guestsMayWrite": False}
 
 
 def test_the_row_of_a_round_is_drawn_again_when_a_later_leader_has_written_it():

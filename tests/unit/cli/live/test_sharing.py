@@ -79,7 +79,8 @@ def test_a_viewer_that_has_missed_too_much_loads_the_page_again():
 def make_busy_filter(rate):
     log_filter = LogFilter()
     log_filter.measure(0.0)
-    log_filter.filter_lines(b'{"event":"ballot","round":%d}\n' % rate)
+    for number in 1, rate:
+        log_filter.filter_lines(b'{"event":"ballot","round":%d}\n' % number)
     log_filter.measure(1.0)
     return log_filter
 

@@ -84,11 +84,21 @@ def test_a_failure_outlasts_its_evidence_but_not_a_repair_of_the_file(run):
     assert collect_verdicts(run) == {"PASS"}
 
 
-def test_a_failure_that_report_finds_replaces_a_stored_pass(tmp_path, run):
+def test_the_report_shows_a_new_failure_but_only_a_check_stores_it(tmp_path, run):
     votesync(tmp_path, "verify", "--run", "latest")
     replace_text(run, b"message: 1", b"message: 7")
-    votesync(tmp_path, "report", "--run", "latest")
+    assert "FAIL: " in votesync(tmp_path, "report", "--run", "latest").stdout
+    assert read_verdict(run).conclusion.result == "PASS"
+    votesync(tmp_path, "verify", "--run", "latest", code=1)
     assert read_verdict(run).conclusion.result == "FAIL"
+
+
+@pytest.mark.parametrize("look", [("report",), ("verify", "--for-page")], ids=["report", "the check of live"])
+def test_a_page_shows_the_result_of_a_strict_check_and_keeps_it(tmp_path, run, look):
+    said = votesync(tmp_path, "verify", "--run", "latest", "--strict", "--json", code=3).stdout.splitlines()[-1]
+    shown = votesync(tmp_path, *look, "--run", "latest", code=None).stdout
+    assert json.loads(said)["sentence"] in " ".join(shown.split())
+    assert json.loads(votesync(tmp_path, "runs", "--json").stdout)["verdict"] == "INCONCLUSIVE"
 
 
 def test_a_stored_pass_is_no_evidence(tmp_path, run):
@@ -109,4 +119,5 @@ def test_the_page_shows_a_verdict_on_a_shorter_file_as_outdated_unless_it_is_a_c
     on_page = describe_verdict(find_recorded_evidence(run).read_result())
     assert on_page["verdict"] == shown
     assert ("has changed" in on_page["text"]) == ("1 message in 1 round" in on_page.get("before", "")) == (word != "FAIL")
+    votesync(run.parents[2], "verify", "--run", "latest")
     assert collect_verdicts(run) == {"PASS"}, "after a check of the whole file"

@@ -15,7 +15,9 @@ def line(event: str, index: int, **more: object) -> str:
 def hurry(sampler: Sampler, rounds: int, start: float = 0.0) -> None:
     """Let `rounds` rounds come within one second."""
     sampler.update_rate(start)
-    sampler.wants_line(line("decided", sampler.highest_round + rounds))
+    last = sampler.highest_round + rounds
+    for number in min(1, last), last:
+        sampler.wants_line(line("decided", number))
     sampler.update_rate(start + 1.0)
 
 
@@ -122,3 +124,11 @@ def test_only_old_rounds_lose_their_votes_grants_and_turns(up_to, kept):
         return "".join(f"{line(kind, 7).rstrip()}\n" for kind in kinds).encode()
 
     assert remove_old_details(up_to, join(["ballot", "vote", "decided", "grant", "timeout", "turn", "written"])) == join(kept)
+
+
+def test_the_step_to_the_first_round_of_a_log_is_no_rate():
+    sampler = Sampler()
+    sampler.update_rate(0.0)
+    sampler.wants_line(line("written", 5000))
+    sampler.update_rate(1.0)
+    assert (sampler.rate, sampler.interval) == (1, 1)

@@ -105,11 +105,12 @@ def test_delays_have_a_lane_for_each_service_and_an_unknown_rate_has_no_axis(tmp
     model = sample_run().report(tmp_path)
     model.names = NodeNames({node: f"peer{node + 1}" for node in range(5)})
     start = model.curves.grid.start
-    delays = [ChaosFault("slow", start + step, start + step + 1, (step % 2,)) for step in range(6)]
+    titles = "hold a read of peer1", "hold a write of peer2"
+    delays = [ChaosFault("slow", start + step, start + step + 1, (step % 2,), titles[step % 2]) for step in range(6)]
     model.fault_spans = [incident.span for incident in list_incidents([], [], delays, model.names)]
     model.votes = replace(model.votes, leaderships=[])
     model.curves.rate = []
     drawn = draw_report_plots(model)["rate"].wide
     assert re.findall('text-anchor="end">([^<]*)', drawn) == ["peer1", "peer2", "peer3", "peer4", "peer5"]
-    bars = re.findall(r'hold a write of (\w+),[^<]*</title><rect class="fault" x="[\d.]+" y="(\d+)', drawn)
-    assert bars == [("peer1", "2")] * 3 + [("peer2", "22")] * 3
+    bars = re.findall(r'hold a (\w+ of \w+),[^<]*</title><rect class="fault" x="[\d.]+" y="(\d+)', drawn)
+    assert bars == [("read of peer1", "2")] * 3 + [("write of peer2", "22")] * 3
