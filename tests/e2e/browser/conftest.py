@@ -6,9 +6,10 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from playwright.sync_api import ConsoleMessage, Page, expect, sync_playwright
+from playwright.sync_api import ConsoleMessage, Error, Page, expect, sync_playwright
 
 from tests.support.run_builders import FakeCluster, sample_run, verdict_rows
+from tests.support.waiting import until
 from votesync_cli.commands.app import app
 
 Open = Callable[..., Page]
@@ -34,6 +35,17 @@ def is_error(message: ConsoleMessage) -> bool:
     return message.type == "error" and not message.text.startswith("Failed to load resource")
 
 
+def load(page, url):
+    """Return whether the page has loaded. Chromium drops a new connection when a parallel test adds a network."""
+    try:
+        page.goto(url)
+    except Error as error:
+        if "ERR_NETWORK_CHANGED" not in error.message:
+            raise
+        return False
+    return True
+
+
 @pytest.fixture
 def open_page(browser):
     """Opens a page: `open_page(url, width=…, height=…, color_scheme="dark")`. It may log no error."""
@@ -47,7 +59,7 @@ def open_page(browser):
         page.set_default_timeout(TIMEOUT_MS)
         page.on("pageerror", lambda error: errors.append(str(error)))
         page.on("console", lambda message: errors.append(message.text) if is_error(message) else None)
-        page.goto(url)
+        until(lambda: load(page, url), "the page is loaded")
         return page
 
     yield opened
