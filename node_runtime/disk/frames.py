@@ -204,7 +204,7 @@ class FrameReader:
         """Return the end of the last non-zero byte at or after `offset`, or `offset` if all are zero."""
         end = offset
         for chunk_offset in range(offset, self._size, _SCAN_BYTES):
-            data = self._storage.pread(self._handle, _SCAN_BYTES, chunk_offset).rstrip(b"\0")
-            if data:
-                end = chunk_offset + len(data)
+            data = self._storage.pread(self._handle, _SCAN_BYTES, chunk_offset)
+            if data != bytes(len(data)):  # most of a segment is zeros, and this is faster than stripping them
+                end = chunk_offset + len(data.rstrip(b"\0"))
         return end
