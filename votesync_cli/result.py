@@ -3,6 +3,7 @@
 import os
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import Any, Protocol
 
 lazy from rich.cells import cell_len
@@ -78,6 +79,11 @@ def align_table(table: Table) -> list[str]:
 def format_quote(quoted: Iterable[tuple[str, str]]) -> str:
     """Return quoted lines as a text that can follow a sentence."""
     return "".join(f"\n  {service} | {line}" for service, line in quoted)
+
+
+def list_sentences(parts: Iterable[PagePart]) -> list[str]:
+    """Return the parts that are text, except a sentence that explains the table before it."""
+    return [part for before, part in pairwise(["", *parts]) if isinstance(part, str) and not isinstance(before, Table)]
 
 
 def join_parts(parts: Iterable[PagePart]) -> list[str]:

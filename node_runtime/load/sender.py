@@ -47,7 +47,7 @@ class SendJob:
     first: int | None = None
     timeout: float = math.inf
     is_new: bool = False
-    timeout_hint: str = "is a majority of the nodes running? If it is gone for good, see `votesync recover`"
+    timeout_hint: str = "is a majority of the nodes running, and at these addresses? See `votesync status` on their machine"
     is_recorded: bool = False
 
 

@@ -62,8 +62,9 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
     if not is_open and not here and not project.node_kind.is_built_in:  # they have no TLS, which `--listen` would turn on
         print_progress("These addresses work on this machine only.")
     elif not is_open and not here:
-        command = format_command_line("up --listen 0.0.0.0")
-        print_progress(f"These addresses work on this machine only. To let others connect, use Docker: {command}")
+        steps = ["down", "up --engine docker --listen 0.0.0.0"] if engine.is_loopback_only else ["up --listen 0.0.0.0"]
+        commands = " and ".join(map(format_command, steps))
+        print_progress(f"These addresses work on this machine only. To let others connect, run {commands}.")
     facts: dict[str, object] = {
         "cluster": project.cluster,
         "cluster_id": read_id_for_clients(project, services),

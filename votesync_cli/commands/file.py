@@ -144,7 +144,7 @@ def _read_from_nodes(access: Path, cursor: Cursor, *, follow: bool) -> Chunks:
     except TimeoutError as error:
         hint = (
             f"Check on the cluster's machine that a majority runs: {format_command('status', ProjectFlags())}."
-            f" If it is gone: {format_command('recover', ProjectFlags())}."
+            f" If so, its ports may have changed: make the file again with {format_command('access', ProjectFlags())}."
         )
         raise TimedOut(str(error), hint) from None
     except FileNotFoundError as error:  # includes `ReadDenied`

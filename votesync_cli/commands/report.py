@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
+from math import inf
 from pathlib import Path
 from typing import Annotated
 
@@ -106,7 +107,8 @@ def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False, run
         hint = f"Start a cluster with {format_command('up')}, or name a recorded run with --run."
         raise Inconclusive(f"Nothing to report: there is no {run_evidence.file.name}, no client history and no vote log.", hint)
     has_votes = logs_votes(run_evidence.node_kind, index.list_outline_lines())
-    if not has_votes and (recorded := run_evidence.run):
+    recorded = run_evidence.run
+    if not has_votes and recorded:
         recording.members = list(recorded.node_names or range(recorded.nodes))
     recording.base = recording.base or find_client_clock_zero(histories, recording.clocks)
     client_stats = summarize_clients(histories, recording.base, recording.clocks) if histories else None
@@ -127,6 +129,8 @@ def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False, run
     model = build_report(run_evidence.title, material, tuple(_report_notes(reader, recording, client_stats)))
     stall = verdict.stall if verdict else describe_stall(run_evidence, find_unanswered(histories, run_evidence.observed_at))
     caveat = [verdict.caveat] if verdict and verdict.caveat and not verdict.may_be_custom else []  # else the result has it
+    if recorded and recorded.is_of_test and run_evidence.read_verdict().totals.get("size", inf) < run_evidence.size:
+        caveat.append("The nodes wrote on after the test had its result. So the file has more lines than the answers count.")
     model = replace(model, story=(*other_parts, *model.story, *stall, *caveat))
     return _add_custom_nodes(model, run_evidence, printed.custom) if printed and printed.custom else model
 

@@ -70,8 +70,8 @@ def timeline(
     """Draw a run: a lane for each node, arrows for ballots, votes and grants, bars where a node may write.
 
     Examples:
-      votesync timeline -n 5               the last five rounds
-      votesync timeline --html run.html    a page to zoom and filter
+      votesync timeline -n 5                         the last five rounds
+      votesync timeline --html .votesync/run.html    a page to zoom and filter
     """
     scope = _parse_scope(rounds, last)._replace(clients=clients)
     overrides = EvidenceOverrides(history, votes).validated()

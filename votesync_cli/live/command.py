@@ -114,7 +114,7 @@ def _announce(global_options: GlobalOptions, own_url: str, guest_url: str | None
         browser = TimedAction("program browser")
         is_open = webbrowser.open(browser_url)
         browser.log_outcome("started" if is_open else "not found")
-    print_progress("Press Ctrl-C to close the page. The cluster keeps running.")
+    print_progress("Press Ctrl-C to close the page. That stops no node.")
 
 
 def _find_run_or_start(global_options: GlobalOptions) -> Path | None:

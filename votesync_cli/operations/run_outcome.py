@@ -93,7 +93,7 @@ def conclude_run(
     new = seen._replace(file_state=state).list_new_facts(stored)
     broken_rules = list_new_broken_rules(file.failed, stored.broken_rules, sha256, run_evidence.node_kind)
     new = replace(new, tests=tests[len(stored.tests) :], broken_rules=broken_rules)
-    if not request.is_read_only:
+    if not (request.is_read_only or (request.is_for_page and run_evidence.has_recorded_services)):  # nothing is new there
         _save_result(run_evidence, report, new, sha256, request)
     return _prefer_last_result(report, verdict, run_evidence) if request.is_for_page else report
 

@@ -8,7 +8,7 @@ from datetime import datetime
 from enum import StrEnum
 from typing import Any, Self
 
-from votesync_cli.result import PagePart, Quote, Table, plural
+from votesync_cli.result import PagePart, Quote, Table, list_sentences, plural
 from votesync_cli.support.jsonlines import pick_attributes
 from votesync_cli.verify.decision import Conclusion, Result, build_answer_table, show_idle_nodes
 from votesync_cli.verify.finding import Code, Finding
@@ -330,7 +330,7 @@ class Report(CheckedFile):
     @property
     def stall(self) -> tuple[str, ...]:
         """The sentences about how the services and their messages stand."""
-        return tuple(part for part in self.run_remarks if isinstance(part, str))
+        return tuple(list_sentences(self.run_remarks))
 
     @property
     def details(self) -> tuple[PagePart, ...]:

@@ -86,6 +86,10 @@ def test_a_hang_shows_the_line_at_which_the_nodes_wait(project):
     said = votesync(project, "test", "--messages", "16", code=1).stdout
     assert "a, b wait at line 14 of /node.py:\n  14 | waiting_for_the_token = server.accept()\n" in said
     assert "\nFAIL: the run hangs: the nodes wrote 6 new lines, and 16 were expected." in said
+    (stored,) = (project / ".votesync/runs").glob("2*/verdict.json")
+    before = stored.read_bytes()
+    assert "waiting_for_the_token = server.accept()" in votesync(project, "report").stdout
+    assert stored.read_bytes() == before
 
 
 @pytest.mark.long  # the file has to rest for 15 seconds

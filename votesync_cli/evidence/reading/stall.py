@@ -40,7 +40,7 @@ from votesync_cli.evidence.reading.networks import read_networks
 from votesync_cli.evidence.runs.extent import files_in
 from votesync_cli.evidence.votelog.text import format_duration
 from votesync_cli.output.advice import advise_fresh_start, format_command
-from votesync_cli.result import PagePart, Quote, join_parts, plural
+from votesync_cli.result import PagePart, Quote, join_parts, list_sentences, plural
 from votesync_cli.support.printed_errors import escape_for_terminal
 from votesync_cli.support.unanswered_message import UnansweredMessage
 
@@ -125,7 +125,7 @@ def describe_run(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessa
 
 def describe_stall(run_evidence: RunEvidence, unanswered: Sequence[UnansweredMessage]) -> list[str]:
     """Return the sentences of `describe_run`, without quotes. Raises: OSError."""
-    return [part for part in _list_run_parts(run_evidence, unanswered) if isinstance(part, str)]
+    return list_sentences(_list_run_parts(run_evidence, unanswered))
 
 
 def is_running_client(service: ServiceState) -> bool:

@@ -317,7 +317,8 @@ def _describe_verdict(verdict: Report | None, clients: ClientSummary | None) -> 
     if verdict is None:
         return
     if verdict.failed:
-        yield verdict.sentence
+        if not verdict.may_be_custom:  # for the user's nodes, the answers take the place of the rules
+            yield verdict.sentence
     elif any(result.rule == "no-loss" and result.status is Status.PASS for result in verdict.verdicts):
         late = sum(row.late for row in clients.rows) if clients else 0
         later = f" until the file was read. The cluster kept writing, and acknowledged {plural(late, 'more message')}"
