@@ -22,8 +22,6 @@ from node_runtime.errors import LOST_JOURNAL_HINT, JournalError, JournalFull, Jo
 from node_runtime.protocol.messages import HardState, Round
 from node_runtime.protocol.round_codec import decode_round, unpack_rounds
 
-__all__ = ["HardState", "Journal"]
-
 MAX_BROKEN_FILES = 16  # `.broken` files that a compacted journal keeps
 _MIN_FRAME_COST = 2048  # bytes that a small frame counts as in `check_rounds`, so that a call takes under a millisecond
 

@@ -6,10 +6,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from node_runtime.disk.journal import HardState, Journal
+from node_runtime.disk.journal import Journal
 from node_runtime.disk.storage import OsStorage, Storage
 from node_runtime.protocol.blocks import native_body, render_block
-from node_runtime.protocol.messages import GENESIS, Policy, Round, RoundMessage
+from node_runtime.protocol.messages import GENESIS, HardState, Policy, Round, RoundMessage
 from node_runtime.protocol.round_codec import encode_round
 from tests.simulation.disk import SimDisk
 

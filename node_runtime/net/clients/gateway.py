@@ -12,7 +12,7 @@ from operator import attrgetter
 
 from node_runtime.net.clients.buffers import Inboxes
 from node_runtime.net.clients.connection import ClientConnection
-from node_runtime.net.clients.interfaces import GatewayBackend, Replies
+from node_runtime.net.clients.interfaces import GatewayBackend
 from node_runtime.net.clients.json_protocol import SessionOwners
 from node_runtime.net.clients.pacing import Pacer
 from node_runtime.net.clients.readers import Readers
@@ -21,8 +21,6 @@ from node_runtime.net.tls_transport import BufferedTlsTransport
 from node_runtime.protocol.budget import REPLIES
 from node_runtime.protocol.config import Address, NodeConfig, is_loopback
 from node_runtime.tls import find_read_token, load_token, server_context
-
-__all__ = ["Gateway", "GatewayBackend", "Replies"]
 
 MAX_CONNECTIONS = 4096
 LINE_TIMEOUT_S = 10.0

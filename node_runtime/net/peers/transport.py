@@ -16,8 +16,6 @@ from node_runtime.protocol.config import Address, NodeConfig
 from node_runtime.protocol.messages import ANY_JOURNAL, NodeId, PeerMessage
 from node_runtime.tls import client_context
 
-__all__ = ["LinkState", "PeerEvents", "Transport"]
-
 SWEEP_SECONDS = 1.0  # deadlines are counted in sweeps, so that an hour's pause of the process counts as one second
 
 

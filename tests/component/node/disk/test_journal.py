@@ -5,10 +5,9 @@ import random
 import pytest
 
 from node_runtime.disk.frames import JournalOwner, encode_frame
-from node_runtime.disk.journal import HardState
 from node_runtime.disk.state_file import SLOT_BYTES
 from node_runtime.errors import JournalError, JournalGone, NewerFormatError
-from node_runtime.protocol.messages import Round
+from node_runtime.protocol.messages import HardState, Round
 from node_runtime.protocol.round_codec import pack_rounds
 from tests.support.disks import (
     CLUSTER_TAG,

@@ -7,9 +7,8 @@ from itertools import pairwise
 import pytest
 
 from node_runtime.disk.frames import JournalOwner, encode_watermark
-from node_runtime.disk.journal import HardState
 from node_runtime.errors import JournalError
-from node_runtime.protocol.messages import ANY_JOURNAL, MAX_NODES, Member, Round
+from node_runtime.protocol.messages import ANY_JOURNAL, MAX_NODES, HardState, Member, Round
 from node_runtime.protocol.round_codec import encode_member_round
 from tests.support.disks import (
     CLUSTER_TAG,

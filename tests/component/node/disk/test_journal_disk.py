@@ -10,12 +10,12 @@ import pytest
 
 from node_runtime.clock import Clock
 from node_runtime.disk.faulty import FailingStorage
-from node_runtime.disk.journal import HardState, Journal
+from node_runtime.disk.journal import Journal
 from node_runtime.disk.storage import OsStorage
 from node_runtime.errors import DiskError, JournalError, JournalFull
 from node_runtime.node import Node
 from node_runtime.protocol.config import NodeConfig
-from node_runtime.protocol.messages import GENESIS, Ballot, Round
+from node_runtime.protocol.messages import GENESIS, Ballot, HardState, Round
 from node_runtime.startup import open_node
 from tests.simulation.disk import SimDisk
 from tests.support.disks import CLUSTER_TAG, SEGMENT_BYTES, SimulatedDiskFixture, make_rounds, open_journal

@@ -8,10 +8,10 @@ import random
 
 import pytest
 
-from node_runtime.disk.journal import HardState, Journal
+from node_runtime.disk.journal import Journal
 from node_runtime.disk.shared_file import SharedFile
 from node_runtime.errors import DiskError
-from node_runtime.protocol.messages import Round
+from node_runtime.protocol.messages import HardState, Round
 from tests.simulation.disk import SimDisk
 from tests.support.disks import SimulatedDiskFixture, make_rounds, open_journal
 
