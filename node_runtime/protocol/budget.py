@@ -12,8 +12,6 @@ MIB = 1024 * 1024
 
 MESSAGE_OVERHEAD = 320  # the overhead of a pending message, in addition to its block
 
-PROCESS = 40 * MIB  # Python, the node's code, and its buffers
-CONNECTION = 12 * 1024  # an idle client connection
 REQUEST_BUFFERS = 16 * MIB  # requests of all clients that have been received, and are incomplete or not processed yet
 REPLIES = 16 * MIB  # replies that clients have not read yet
 READERS = REPLIES // 2  # the part of these that slow readers of the log may hold
@@ -25,9 +23,7 @@ SEARCH_MESSAGES = 4 * MIB  # old messages that clients have sent again, while th
 SEARCH_INDEX = 8 * MIB  # the summaries of the log that these searches cache
 UNWRITTEN = 16 * MIB  # rounds that are not decided, or not yet in the file; the newest written ones use what is left
 LOG_CACHE = 4 * MIB  # recent rounds that are decided and in the file
-CHECKPOINTS = 24 * MIB  # a range of the file that is being fetched, and the sessions that the next checkpoint adds
 LINK = 4 * MIB  # frames waiting to be sent on one connection; there are two connections to each peer
-INBOUND = 2 * MIB  # a frame that is being received from a peer, and its decoded content
 
 
 def pending_bytes_per_node(nodes: int) -> int:

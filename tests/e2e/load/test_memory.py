@@ -18,12 +18,18 @@ LIMIT_OF_COMPOSE = 512 * MIB
 BYTES = 32 * MIB  # to be written while the clients go on pouring
 TEXT = "x" * 16_000
 
+# Estimates of what a node uses besides its queues.
+PROCESS = 40 * MIB  # Python, the node's code, and its buffers
+CONNECTION = 12 * 1024  # an idle client connection
+CHECKPOINTS = 24 * MIB  # a range of the file that is being fetched, and the sessions that the next checkpoint adds
+INBOUND = 2 * MIB  # a frame that is being received from a peer, and its decoded content
+
 
 def max_memory(nodes, clients):
     """Return the maximum memory use of a node, not counting the session table (24 bytes per session)."""
     queues = budget.REQUEST_BUFFERS + budget.REPLIES + budget.PENDING_MESSAGES + budget.SEARCH_MESSAGES + budget.SEARCH_INDEX
-    queues += budget.UNWRITTEN + budget.LOG_CACHE + budget.CHECKPOINTS
-    return budget.PROCESS + clients * budget.CONNECTION + queues + (2 * budget.LINK + budget.INBOUND) * (nodes - 1)
+    queues += budget.UNWRITTEN + budget.LOG_CACHE + CHECKPOINTS
+    return PROCESS + clients * CONNECTION + queues + (2 * budget.LINK + INBOUND) * (nodes - 1)
 
 
 class Pouring(threading.Thread):
