@@ -181,17 +181,14 @@ class Session:
         """Queue messages. They get their numbers when they are sent."""
         self.pending.extend(messages)
 
-    def withdraw(self, messages: Iterable[Message]) -> int:
-        """Remove those of these messages that were never sent, and return their count. Later messages are renumbered."""
+    def withdraw(self, messages: Iterable[Message]) -> None:
+        """Remove those of these messages that were never sent. Later messages are renumbered."""
         unwanted = set(messages)
         sent = max(0, self._invoked - self.acked_seq)
         kept = deque(islice(self.pending, sent))
         kept.extend(message for message in islice(self.pending, sent, None) if message not in unwanted)
-        displaced = [message for message in self._displaced if message not in unwanted]
-        count = len(self.pending) - len(kept) + len(self._displaced) - len(displaced)
         self.pending = kept
-        self._displaced = displaced
-        return count
+        self._displaced = [message for message in self._displaced if message not in unwanted]
 
     def outgoing(self, now: float) -> bytes:
         """Return the next requests for `failover.link`; empty if there are none."""

@@ -1,7 +1,7 @@
 """Renders and parses the blocks and separators of `output.txt`.
 
 A block is two lines, `Container <node id> ` and `Mensagem: <body>`. A round ends with a line of 56 `#`. Every node must render
-the same bytes, so rendering is pure and independent of the locale (invariant 46). Its version is `FORMAT_VERSION`.
+the same bytes, so rendering is pure and independent of the locale (invariant 46).
 """
 
 import re
@@ -10,7 +10,6 @@ from typing import Any, NamedTuple
 
 from node_runtime.protocol.messages import MAX_MESSAGE
 
-FORMAT_VERSION = 1
 SEND_SESSION_PREFIX = "send-"  # the prefix of the sessions of `votesync send`
 KEPT_PREFIX = "output-kept-"  # of the files in which a node saves bytes that a repair replaces
 SEPARATOR = b"#" * 56 + b"\n"
