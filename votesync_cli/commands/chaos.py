@@ -22,7 +22,7 @@ from votesync_cli.operations.chaos import run_chaos
 from votesync_cli.operations.chaos_setup import DEFAULT_SECONDS, ChaosSettings, StartFailed
 from votesync_cli.operations.verification import verify_run
 from votesync_cli.output.advice import format_command_line
-from votesync_cli.result import CommandResult, PagePart, Table, plural
+from votesync_cli.result import CommandResult, Table, plural
 from votesync_cli.verify.decision import decide
 from votesync_cli.verify.finding import Code, Question, on_run
 from votesync_cli.verify.next_step import format_next_step
@@ -89,7 +89,7 @@ def chaos(
             count = len(read_project(global_options).nodes)
         return _show_schedule(seed, for_, count, fault_kinds)
     is_terminal = sys.stdout.isatty() and not global_options.json
-    settings = ChaosSettings(seed, for_, drain, fault_kinds, bool(kinds), nodes, is_terminal, _render_text, fresh, messages)
+    settings = ChaosSettings(seed, for_, drain, fault_kinds, bool(kinds), nodes, is_terminal, render_page_text, fresh, messages)
     try:
         return run_chaos(global_options, settings)
     except StartFailed as error:
@@ -121,7 +121,3 @@ def _parse_kinds(text: str | None) -> tuple[str, ...]:
             f"--kinds cannot be {text!r}.", f"It must be {SLOW_KIND} alone, or a list of {', '.join(CHAOS_KINDS)}."
         )
     return kinds
-
-
-def _render_text(page: Sequence[PagePart]) -> str:
-    return render_page_text(page)
