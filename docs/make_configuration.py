@@ -309,7 +309,7 @@ def _walk(name: str, command: Any) -> Iterable[tuple[str, Any]]:
 
 def _list_own_options(name: str, command: Any) -> list[Any]:
     """Return a command's options, except for those that configuration.md has."""
-    options = [param for param in command.params if param.param_type_name == "option"]
+    options = [param for param in command.params if param.param_type_name == "option" and not param.hidden]
     return [option for option in options if name != "up" and not _is_setting(option)]
 
 
@@ -334,7 +334,7 @@ def _describe_command(name: str, command: Any, shared: Container[tuple[str, ...]
         yield _format_options(others)
     if common:
         yield f"[Shared options](#shared-options): {', '.join(f'`{option.opts[0]}`' for option in common)}."
-    if len(options) + len(arguments) < len(command.params):
+    if len(options) + len(arguments) < sum(not getattr(param, "hidden", False) for param in command.params):
         yield f"[Configuration](configuration.md#options-of-up) lists its {'other ' if options else ''}options."
     for listing in listings:
         block, *paragraphs = listing.strip().split("\n\n")

@@ -129,10 +129,13 @@ def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False, run
     model = build_report(run_evidence.title, material, tuple(_report_notes(reader, recording, client_stats)))
     stall = verdict.stall if verdict else describe_stall(run_evidence, find_unanswered(histories, run_evidence.observed_at))
     caveat = [verdict.caveat] if verdict and verdict.caveat and not verdict.may_be_custom else []  # else the result has it
-    if recorded and recorded.is_of_test and run_evidence.read_verdict().totals.get("size", inf) < run_evidence.size:
-        caveat.append("The nodes wrote on after the test had its result. So the file has more lines than the answers count.")
-    model = replace(model, story=(*other_parts, *model.story, *stall, *caveat))
+    model = replace(model, story=(*other_parts, *model.story, *stall, *caveat, *_describe_later_writes(run_evidence)))
     return _add_custom_nodes(model, run_evidence, printed.custom) if printed and printed.custom else model
+
+
+def _describe_later_writes(found: RunEvidence) -> Iterator[str]:
+    if found.run and found.run.is_of_test and found.read_verdict().totals.get("size", inf) < found.size:
+        yield "The nodes wrote on after the test had its result. So the file has more lines than the answers count."
 
 
 def _add_custom_nodes(model: RunReport, run_evidence: RunEvidence, run: CustomRun) -> RunReport:
