@@ -108,7 +108,7 @@ def test_a_crash_at_the_start_fails_with_its_traceback(project):
         votesync(project, command, "--html", "../page.html")
         page = (project.parent / "page.html").read_text("utf-8")
         assert "the project could not be started" in page
-        assert "NameError" in page
+        assert "a | Traceback" in page or "b | Traceback" in page
 
 
 @pytest.mark.parametrize("mount", ["../outside:/data", "../outside:/more:ro", "{parent}:/more"])

@@ -63,6 +63,8 @@ def read_custom_run(reader: RunReader, index: VoteLogIndex) -> Recording | None:
         if message.answered_at is not None:
             times.append(message.answered_at)
     own_start = round(evidence.run.started.timestamp() * 1e6) - clock_origin_us if evidence.run else min(times, default=0)
+    if evidence.run and evidence.run.is_of_test:  # if its start has failed, it was recorded only afterwards
+        times += [round(each.started_at * 1e6) - clock_origin_us for each in evidence.services if each.started_at]
     start = min([own_start, *times])
     end = max(times, default=start)
     recording.base = clock_origin_us

@@ -30,7 +30,7 @@ from votesync_cli.operations.up.steps import start_cluster
 from votesync_cli.operations.verification import check_run
 from votesync_cli.output.advice import format_command
 from votesync_cli.output.progress import redirect_progress, show_status_line
-from votesync_cli.result import PagePart, Quote, plural
+from votesync_cli.result import PagePart, join_parts, plural
 from votesync_cli.support.system import treat_termination_as_interrupt
 from votesync_cli.verify.decision import Conclusion, Result, decide
 from votesync_cli.verify.finding import FAILURES, Code, Question, Step, on_run
@@ -208,15 +208,16 @@ class _Runs(NamedTuple):
         is_paused = outcome.conclusion.reason in PAUSE_REASONS  # without --messages too: the lines show whether they are done
         waiting = list(show_waiting_nodes(self.engine, self.containers, project)) if is_paused else []
         if record:
-            update_verdict(record.path, partial(_add_last_lines, outcome.conclusion, waiting))
+            update_verdict(record.path, partial(_add_last_lines, outcome, waiting))
         return outcome._replace(record=record, evidence=[*waiting, *outcome.evidence])
 
 
-def _add_last_lines(conclusion: Conclusion, waiting: Sequence[PagePart], verdict: RunVerdict) -> RunVerdict:
-    """Store where the nodes wait, for the pages. A run that has ended before its check gets the result, and its tracebacks."""
-    lines = [line for part in waiting for line in (part.lines if isinstance(part, Quote) else [("", str(part))])]
+def _add_last_lines(outcome: Outcome, waiting: Sequence[PagePart], verdict: RunVerdict) -> RunVerdict:
+    """Store where the nodes wait, for the pages. A run that has ended before its check gets the result, and its evidence."""
+    conclusion = outcome.conclusion
+    shown = join_parts(["", *(waiting if verdict.conclusion else outcome.evidence)])
+    lines = [("", line) for text in shown for line in text.splitlines()]
     if not verdict.conclusion:
-        lines += [(failure.state["service"], line) for failure in verdict.read_facts().failures for line in failure.output]
         verdict = verdict.with_result(conclusion, "test", [{}])
     first, *others = conclusion.findings
     return replace(verdict, conclusion=conclusion._replace(findings=(replace(first, lines=(*first.lines, *lines)), *others)))
