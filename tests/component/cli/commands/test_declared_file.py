@@ -364,7 +364,7 @@ def test_the_slow_test_passes_nodes_that_need_not_exit(lab, ending, writes, expe
 
 
 def test_report_calls_a_missing_file_by_its_own_name(lab):
-    assert "there is no visits.log" in votesync(lab.project.directory, "report", code=3).stderr
+    assert "/data/visits.log" in votesync(lab.project.directory, "report").stdout
 
 
 def test_the_step_after_a_failed_start_keeps_the_file(lab):

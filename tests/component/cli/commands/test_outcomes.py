@@ -223,7 +223,7 @@ def test_a_run_without_a_file_has_a_result_too(lab, states, code, reason):
     set_up_run(lab, None, states)
     assert read_totals(lab, code)["reason"] == reason
     assert "nodes have written nothing to the file" in show(lab, code=code)
-    assert "`votesync verify` shows" in show(lab, "report", code=3)
+    assert read_totals(lab, code)["sentence"] in show(lab, "report")
 
 
 def test_a_broken_rule_is_the_first_line_and_gets_no_advice_on_hangs(lab):

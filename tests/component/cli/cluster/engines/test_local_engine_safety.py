@@ -54,6 +54,8 @@ from tests.support.local_projects import *
 from votesync_cli.cluster.engines.local.engine import LocalEngine
 from votesync_cli.cluster.engines.local.lifecycle import Lifecycle
 step, directory = sys.argv[1], Path(sys.argv[2])
+# The ports of this process are free for other tests once it is killed, so it takes those of its parent.
+ports = {"PORT": sys.argv[3], "CLUSTER_PORT": sys.argv[4]}
 true_spawn = Lifecycle._spawn
 def spawn(*arguments):
     if step == "before":
@@ -61,7 +63,7 @@ def spawn(*arguments):
     true_spawn(*arguments)
     os.kill(os.getpid(), signal.SIGKILL)
 Lifecycle._spawn = spawn
-start_all(LocalEngine(), project(directory, node(directory, 0)))
+start_all(LocalEngine(), project(directory, node(directory, 0, **ports)))
 """
 
 
@@ -78,7 +80,9 @@ def system(request, monkeypatch):
 
 
 def _crash(step, directory):
-    done = subprocess.run([sys.executable, "-c", CRASHER, step, str(directory)], check=False)
+    done = subprocess.run(
+        [sys.executable, "-c", CRASHER, step, str(directory), str(RESERVED[0]), str(RESERVED[25])], check=False
+    )
     assert done.returncode == -signal.SIGKILL
     return project(directory, node(directory, 0))
 
