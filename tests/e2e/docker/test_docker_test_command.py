@@ -103,12 +103,13 @@ def test_the_next_step_has_the_number_that_was_seen(project, options):
 
 def test_a_crash_at_the_start_fails_with_its_traceback(project):
     edit(project / "node.py", "me, other =", "typo; me, other =")
-    assert "NameError: name 'typo'" in votesync(project, "test", code=1, quotes_errors=True).stdout
-    for command in "report", "timeline":
-        votesync(project, command, "--html", "../page.html")
-        page = (project.parent / "page.html").read_text("utf-8")
-        assert "the project could not be started" in page
-        assert "a | Traceback" in page or "b | Traceback" in page
+    said = votesync(project, "test", code=1, quotes_errors=True).stdout
+    assert "NameError: name 'typo'" in said
+    reason = said.partition("\nFAIL: ")[2].splitlines()[0]  # the crash is seen during the start, or just after it
+    assert "NameError: name 'typo'" in votesync(project, "report", "--html", "../report.html").stdout
+    votesync(project, "timeline", "--html", "../timeline.html")
+    for name in "report.html", "timeline.html":
+        assert reason in (project.parent / name).read_text("utf-8")
 
 
 @pytest.mark.parametrize("mount", ["../outside:/data", "../outside:/more:ro", "{parent}:/more"])

@@ -359,6 +359,12 @@ def test_a_start_that_was_rolled_back_fails_whatever_the_old_file_has(lab, conte
         assert f"is from an earlier start. Fix the cause of that failure first. {ADVICE}" in said
 
 
+def test_the_report_of_a_start_that_was_rolled_back_has_its_traceback(lab):
+    roll_back(lab, "votesync: node0 exited.\n  node0 | KeyError: vote\n" + "node1 | waits\n" * 30)
+    assert "FAIL: the last start has failed" in lab.run("report", "--html", "page.html")
+    assert "node0 | KeyError: vote" in (lab.project.directory / "page.html").read_text("utf-8")
+
+
 def test_a_start_that_was_interrupted_proves_nothing(lab):
     lab.project.output.write_bytes(GOOD)
     roll_back(lab, "node0 | listening\n")

@@ -80,9 +80,8 @@ def system(request, monkeypatch):
 
 
 def _crash(step, directory):
-    done = subprocess.run(
-        [sys.executable, "-c", CRASHER, step, str(directory), str(RESERVED[0]), str(RESERVED[25])], check=False
-    )
+    ports = str(RESERVED[0]), str(RESERVED[25])
+    done = subprocess.run([sys.executable, "-c", CRASHER, step, str(directory), *ports], check=False)
     assert done.returncode == -signal.SIGKILL
     return project(directory, node(directory, 0))
 
