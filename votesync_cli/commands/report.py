@@ -110,8 +110,7 @@ def compute_report(run_evidence: RunEvidence, *, may_be_stale: bool = False, run
         hint = f"Start a cluster with {format_command('up')}, or name a recorded run with --run."
         raise Inconclusive(f"Nothing to report: there is no {run_evidence.file.name}, no client history and no vote log.", hint)
     has_votes = logs_votes(run_evidence.node_kind, index.list_outline_lines())
-    recorded = run_evidence.run
-    if not has_votes and recorded:
+    if not has_votes and (recorded := run_evidence.run):
         recording.members = list(recorded.node_names or range(recorded.nodes))
     recording.base = recording.base or find_client_clock_zero(histories, recording.clocks)
     client_stats = summarize_clients(histories, recording.base, recording.clocks) if histories else None

@@ -163,7 +163,7 @@ export const filePanel = {
 
   setUp() {
     this.showOwnLines(data.ownLines);
-    if (!data.live && !this.hasOwnLines && !data.earlier.length && !run.rounds.some((round) => round.lines.length)) {
+    if (!data.live && !this.hasOwnLines && !run.rounds.some((round) => round.lines.length)) {
       setText($("path"), data.isCustom ? "No entry is in the file" : "The file is not in this page");
     }
     new ResizeObserver(() => {

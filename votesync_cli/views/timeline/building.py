@@ -33,7 +33,7 @@ from votesync_cli.views.timeline.page import (
 from votesync_cli.views.timeline.recorded_page import RecordedPage
 from votesync_cli.views.timeline.verdict import add_violations
 
-EARLIER_BYTES = 64 * 1024  # of the file before its first round, which a page shows too
+EARLIER_BYTES = 64 * 1024  # of the file before its first round, which a live page shows too
 
 VerdictRows = Sequence[Mapping[str, Any]]  # what `verify --json` prints
 
@@ -75,16 +75,15 @@ def _write_long_page(reader: RunReader, index: VoteLogIndex, verdict: VerdictRow
     long_page = RecordedPage(draw_timeline(outline), events, index.rounds, reader.evidence.file_lines(), is_whole=is_whole)
     long_page.diagram.notes += reader.describe_other_parts()
     yield head + '{"rounds":['
-    first_rows: list[list[Any]] = []
+    separator = ""
     for window in read_windows(index, long_page.shown_rounds):
         if rows := long_page.add_window(window):
-            yield ("," if first_rows else "") + encode_data(rows)[1:-1]  # without the list's brackets
-            first_rows = first_rows or rows
+            yield separator + encode_data(rows)[1:-1]  # without the list's brackets
+            separator = ","
     if has_violations(verdict):
         add_histories(outline, reader.evidence.history_lines())
         add_violations(long_page.diagram, outline, verdict, reader.evidence.file_lines(), long_page.rounds_by_offset)
-    earlier = read_earlier_messages(reader.evidence.file, first_rows)
-    summary = {"earlier": earlier, **long_page.finish(reader.evidence.title, verdict)}
+    summary = long_page.finish(reader.evidence.title, verdict)
     yield "]," + encode_data(summary)[1:] + tail  # without the opening brace, since the object is already open
 
 
@@ -116,9 +115,9 @@ def render_run_page(reader: RunReader, recording: Recording, verdict: VerdictRow
     evidence = reader.evidence
     page = RecordedPage(timeline, recording.events, rounds, evidence.file_lines(), is_whole=evidence.size <= MAX_WHOLE_BYTES)
     rows = page.build_rows(timeline, recording.rounds_by_offset) if timeline.has_votes else page.build_exchange_rows()
-    own: dict[str, Any] = {"earlier": read_earlier_messages(evidence.file, rows)} if timeline.has_votes else {}
+    own: dict[str, Any] = {}
     if recording.custom is not None:
-        own |= {"path": evidence.declared_name, "ownLines": read_own_lines(evidence.file, evidence.size)}
+        own = {"path": evidence.declared_name, "ownLines": read_own_lines(evidence.file, evidence.size)}
         own["lastLines"] = list_last_lines_by_node(recording.custom)
     return render_page_data({"rounds": rows, **own, **page.finish(reader.evidence.title, verdict)})
 
