@@ -52,12 +52,3 @@ def is_known_whole(output: Path, markers: Path) -> bool:
 def is_in_use(markers: Path) -> bool:
     """Return whether a node that runs on this machine looks after the file."""
     return any(map(is_locked, markers.glob(f"*/{_PREFIX}*")))
-
-
-def is_newer_than_stop(output: Path, markers: Path) -> bool:
-    """Return whether a file was written after all nodes had stopped cleanly. Nodes with copies leave no stop mark."""
-    with contextlib.suppress(OSError):  # a node is starting
-        stops = [*markers.glob("*/stopped-*")] or [marker.parent for marker in markers.glob("*/node_*")]
-        is_stopped = bool(stops) and not any(markers.glob(f"*/{_PREFIX}*"))
-        return is_stopped and output.stat().st_mtime_ns > max(stop.stat().st_mtime_ns for stop in stops)
-    return False

@@ -15,7 +15,7 @@ from node_runtime.protocol.messages import MAX_NODES
 from votesync import read_machine as machine
 from votesync.entries import Entry, EntryParser
 from votesync.read_cursor import Cursor
-from votesync.read_file import find_longest_copy, is_whole, may_be_edited, read_chunk
+from votesync.read_file import find_longest_copy, read_chunk
 
 RECEIVE_SIZE = 64 * 1024
 
@@ -76,10 +76,7 @@ def start_read(cursor: Cursor, *, follow: bool, timeout: float) -> machine.Steps
 def execute_locally(locator: Locator, action: machine.Locate | machine.ReadFile) -> object:
     """Execute an action that needs no connection."""
     if isinstance(action, machine.ReadFile):
-        path = find_longest_copy(action.path)
-        if (action.needs_whole and not is_whole(action.path)) or may_be_edited(path):
-            return None
-        return read_chunk(path, action.offset)
+        return read_chunk(find_longest_copy(action.path), action.offset)
     if action.again:
         locator.refresh()
     return locator.location()

@@ -6,7 +6,7 @@ from pathlib import Path
 from node_runtime.file_system import file_size
 from node_runtime.protocol.block_parser import BODY_START, ROUND_END
 from node_runtime.protocol.layout import MARKER_DIR
-from node_runtime.use_marks import is_in_use, is_known_whole, is_newer_than_stop
+from node_runtime.use_marks import is_in_use, is_known_whole
 
 CHUNK = 256 * 1024
 _COPY_DIRECTORY = re.compile(r"node_\d+")
@@ -59,11 +59,6 @@ def is_whole(path: Path) -> bool:
 def has_running_node(path: Path) -> bool:
     """Return whether a node is known to look after the file."""
     return is_in_use(_find_markers(path))
-
-
-def may_be_edited(path: Path) -> bool:
-    """Return whether another program has written to the file since its nodes stopped."""
-    return is_newer_than_stop(path, _find_markers(path))
 
 
 def _find_markers(path: Path) -> Path:

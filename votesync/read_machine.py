@@ -1,5 +1,7 @@
 """One read of the log, without I/O: which node to ask, when to give up on it, and when to use the local file instead.
 
+Only custom nodes have such a file. That of built-in nodes is read through them, because they check it (invariant 113).
+
 `Read.run` is a generator. It yields actions; a driver (`read_blocking`, `read_async`) executes each one and sends back the
 result. The result of an action on a connection may be an error.
 """
@@ -27,7 +29,6 @@ MAX_REPLY = 256 * 1024  # bytes of a line from a node
 NODE_TIMEOUT_S = 3.0  # a node that is silent for this long is given up; nodes send to following readers every second
 LOCAL_FALLBACK_S = 1.0  # how long each node may take to answer if the file is on this machine
 POLL_S = 0.05  # between two reads of a local file that is followed
-FILE_IN_DOUBT = "The file may lack the last messages or have wrong ones: the nodes have not stopped cleanly, or it was changed."
 _MAX_PATIENCE_S = 30.0
 _FOLLOW_LOCAL_S = 2.0  # how long the local file is followed before the nodes are tried again
 _FOLLOW_LOCAL_AFTER_REFUSAL_S = 60.0
@@ -68,14 +69,10 @@ class Disconnect:
 
 @dataclass(frozen=True, slots=True)
 class ReadFile:
-    """Return the next lines of the local file, or of its furthest copy.
-
-    Return None if it was changed after the nodes stopped, or with `needs_whole` if its end may be missing.
-    """
+    """Return the next lines of the local file, or of its furthest copy."""
 
     path: Path
     offset: int
-    needs_whole: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +106,7 @@ class FailureCause(Enum):
 
 
 _REFUSALS = (FailureCause.DENIED, FailureCause.OTHER_CLUSTER, FailureCause.TOO_OLD)  # asking the same node again does not help
-_PASSING = (FailureCause.UNAVAILABLE, FailureCause.DAMAGED)  # the node runs, and may serve the read later
+_PASSING = (FailureCause.DAMAGED, FailureCause.UNAVAILABLE)  # the node runs, and may serve the read later
 _CAUSES = {
     "unreadable": FailureCause.DAMAGED,
     "read_denied": FailureCause.DENIED,
@@ -141,8 +138,6 @@ class Read:
         self._next_node = first_node
         self._locate_at = clock()
         self._locate_pause = _MIN_LOCATE_PAUSE_S
-        self._damage: NodeFailed | None = None  # set from a node's report of damage until a node serves the read again
-        self._is_file_in_doubt = False
         self._note_progress()
 
     def run(self) -> Steps[None]:
@@ -162,7 +157,7 @@ class Read:
                 location = yield Locate(again=True)
                 if _comparable(location.access) != _comparable(previous.access):
                     continue
-            if location.output is not None and self._damage is None:
+            if location.output is not None:
                 is_long_enough = yield from self._read_file(location.output, is_refused=refusal is not None)
                 if is_long_enough and not self._follow:
                     return
@@ -175,7 +170,7 @@ class Read:
     def _note_progress(self) -> None:
         self._progress_at = self._clock()
         self._failed_passes = 0
-        self._causes: dict[Address, FailureCause] = {}  # of each node's latest failure
+        self._latest: dict[Address, NodeFailed] = {}  # each node's latest failure
         self._patience = NODE_TIMEOUT_S
         self._has_warned = False
 
@@ -198,9 +193,7 @@ class Read:
                 if self._progress_at != progress_at:
                     failures.clear()  # those before this node served are out of date
                 failures.append(NodeFailed(failure.cause, f"{address}: {failure}"))
-                self._causes[address] = failure.cause
-                if failure.cause is FailureCause.DAMAGED:
-                    self._damage = failures[-1]
+                self._latest[address] = failures[-1]
             else:
                 return []
             yield Disconnect()
@@ -214,7 +207,7 @@ class Read:
 
     def _can_use_file(self, location: ClusterLocation) -> bool:
         """Return True if there is a local file to fall back on, and it has not just been tried without success."""
-        return location.output is not None and self._damage is None and not self._failed_passes
+        return location.output is not None and not self._failed_passes
 
     def _choose_patience(self, location: ClusterLocation) -> float:
         """Return how long to wait for a node's first answer. A short timeout still has to leave time for a second node."""
@@ -252,7 +245,6 @@ class Read:
                     continue
                 if "end" in reply:
                     self._check_end(offset)
-                    self._damage = None
                     if not self._follow:
                         return
                     yield from self._deliver(b"")
@@ -299,10 +291,7 @@ class Read:
         until = self._clock() + (_FOLLOW_LOCAL_AFTER_REFUSAL_S if is_refused else _FOLLOW_LOCAL_S)
         while True:
             offset = self._cursor.start
-            data = yield ReadFile(path, offset, needs_whole=not self._follow)
-            self._is_file_in_doubt = data is None
-            if data is None:
-                return False
+            data = yield ReadFile(path, offset)
             new = self._cursor.accept(offset, data)
             if not self._cursor.is_within(offset + len(data)):
                 if is_refused and self._seconds_without_progress() >= _REPAIR_S:
@@ -346,9 +335,11 @@ class Read:
 
     def _explain(self, failures: list[NodeFailed], access: Access) -> str:
         """Return why no node serves the read. A node without a majority may be silent for longer than the timeout."""
-        if answer := self._damage or next((failure for failure in failures if failure.cause in _PASSING), None):
-            return str(answer)
-        absent = sum(self._causes.get(address) is FailureCause.UNREACHABLE for _, address in access.nodes)
+        latest = [self._latest[address] for _, address in access.nodes if address in self._latest]
+        for cause in _PASSING:
+            if answer := next((failure for failure in latest if failure.cause is cause), None):
+                return str(answer)
+        absent = sum(failure.cause is FailureCause.UNREACHABLE for failure in latest)
         if absent < len(access.nodes) <= 2 * absent:
             return f"{failures[0]}; {absent} of {len(access.nodes)} nodes cannot be reached, and a read needs a majority"
         return str(failures[0])
@@ -359,7 +350,8 @@ class Read:
         Raises: TimeoutError.
         """
         if self._seconds_without_progress() >= self._time_limit():
-            advice = f" {FILE_IN_DOUBT} Run `votesync up`." if self._is_file_in_doubt else ""
+            are_stopped = all(failure.cause is FailureCause.UNREACHABLE for failure in self._latest.values())
+            advice = " If the nodes are stopped, run `votesync up`." if are_stopped else ""
             raise Timeout(f"No node served the read within {self._timeout:g} s ({reason}).{advice}")
         if self._follow and not self._has_warned and self._seconds_without_progress() >= min(NODE_TIMEOUT_S, self._timeout):
             self._has_warned = True

@@ -47,7 +47,7 @@ class NoClusterError(ClientError):
 
 
 class ClusterLocation(NamedTuple):
-    """How to reach a cluster, and the paths of its file and histories. These are None if not on this machine."""
+    """How to reach a cluster, and the paths of the file of custom nodes and of the histories, if they are on this machine."""
 
     access: Access
     output: Path | None = None
@@ -156,14 +156,16 @@ def _read_local_engine_state(path: Path) -> ClusterLocation | None:
         if any(find_other_owner(int(node["PORT"]), state_files[0].parent) for node in nodes):
             return None  # the directory may be a backup in the old place of its original, which has the ports now
         commands = [service["command"] for service in services if service["role"] == "node"]
-        tell_id = all("CLUSTER_ID" in node for node in nodes) and all("node_runtime" in command for command in commands)
+        is_built_in = all("node_runtime" in command for command in commands)
+        tell_id = is_built_in and all("CLUSTER_ID" in node for node in nodes)
         credentials = Credentials.from_env(nodes[0])._replace(cluster_id=nodes[0].get("CLUSTER_ID"), nodes_tell_id=tell_id)
         if credentials.token is not None:
             credentials = credentials._replace(read_token=find_read_token(nodes[0]["CLIENT_TOKEN_FILE"]))
         access = Access(nodes[0]["CLUSTER"], tuple(sorted(addresses.items())), credentials)
     except OSError, ValueError, KeyError, TypeError, AttributeError, IndexError, NodeError:
         return None  # it is being written, or of another version
-    return ClusterLocation(access, Path(shared_dirs.pop(), "output.txt"), Path(str(shared_dir(nodes[0])), HISTORY_DIR))
+    output = None if is_built_in else Path(shared_dirs.pop(), "output.txt")
+    return ClusterLocation(access, output, Path(str(shared_dir(nodes[0])), HISTORY_DIR))
 
 
 def _find_python() -> str:
@@ -204,5 +206,5 @@ def _ask_cli(path: Path) -> ClusterLocation:
     except ValueError, KeyError, TypeError:
         _, _, reason = process.stderr.rpartition("votesync: ")  # progress lines may precede the error
         raise NoClusterError(" ".join(reason.split()) or f"no cluster in {path}") from None
-    output = Path(fields["output"]) if fields.get("output") else None
+    output = Path(fields["output"]) if fields.get("output") and not fields.get("built_in") else None
     return ClusterLocation(access, output, access.history)

@@ -8,7 +8,6 @@ COUNTED = f"{BEHAVIORS}::test_invariant_118_a_failed_post_is_reported_unless_the
 WITHDRAWN = f"{BEHAVIORS}::test_an_append_that_ends_before_it_was_sent_is_never_written"
 ENDINGS = "tests/component/node/client/test_log_endings.py::test_invariant_118_all_messages_are_written"
 WAITS = "tests/component/node/client/test_log_handler_waits.py"
-READ_MACHINE = "tests/unit/node/client/test_read_machine.py"
 
 MUTANTS = (
     Mutant(
@@ -74,13 +73,5 @@ MUTANTS = (
         '            self._end_early(call.call, Closed("the call was cancelled"))\n',
         "",
         (WITHDRAWN,),
-    ),
-    Mutant(
-        "a reader falls back to a file that nodes have found damaged",
-        "113",
-        "../votesync/read_machine.py",
-        "if location.output is not None and self._damage is None:",
-        "if location.output is not None:",
-        (READ_MACHINE,),
     ),
 )

@@ -80,7 +80,7 @@ def access(global_options: GlobalOptions, host: HostOption = None, here: HereOpt
         facts |= read_client_keys(project)._asdict()
         _make_stdout_private()
     if here:
-        facts |= {} if engine.hosts else {"output": str(project.output)}
+        facts |= {} if engine.hosts else {"output": str(project.output), "built_in": project.node_kind.is_built_in}
         facts["history"] = str(engine.find_history_dir(project))
     return CommandResult([FileContent(json.dumps(facts, indent=2))], [facts])
 

@@ -46,7 +46,7 @@ def backup(global_options: GlobalOptions, target: TargetArgument = ".") -> Comma
 
     Examples:
       votesync backup /srv/backups     a new archive in that directory
-      votesync backup monday.tar.gz
+      votesync backup ../monday.tar.gz
     """
     if target == "-":
         raise UsageError("A backup cannot be written to standard output.", "Name a file or a directory.")

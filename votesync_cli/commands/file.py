@@ -14,7 +14,6 @@ from node_runtime.file_system import file_size
 from votesync.entries import Entry, EntryParser, LogReplaced
 from votesync.read_cursor import Cursor
 from votesync.read_file import has_running_node, is_whole, read_chunk
-from votesync.read_machine import FILE_IN_DOUBT
 from votesync_cli.cluster.engines.base import RemoteHosts
 from votesync_cli.cluster.engines.context import is_remote, open_engine, read_project
 from votesync_cli.cluster.engines.log_files import lines_from_chunks
@@ -206,7 +205,8 @@ def _require_healthy_node(global_options: GlobalOptions, project: ComposeProject
             advice = advise_on_cluster(nodes) or f"See {format_command('status')}."
     if advice:
         raise CommandFailed("The file may lack the last messages, and only a healthy node could tell.", advice)
-    raise CommandFailed(FILE_IN_DOUBT, f"Run {format_command('up')}, and the nodes complete it.")
+    problem = "The file may lack the last messages: the nodes have not stopped cleanly, or it was cut."
+    raise CommandFailed(problem, f"Run {format_command('up')}, and the nodes complete it.")
 
 
 def _differs_from_journals(project: ComposeProject) -> bool:

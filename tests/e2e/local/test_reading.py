@@ -82,19 +82,18 @@ def test_asyncio_reads_and_follows(access, loop):
     run(main(), loop)
 
 
-def test_readers_go_on_when_their_node_dies_and_the_furthest_copy_is_read_when_all_are_stopped(cluster, access):
+def test_readers_go_on_when_their_node_dies_and_fail_when_all_are_stopped(cluster, access):
     with votesync.open(cluster.directory, timeout=LIMIT) as log:
         first = log.append("first")
         remote = votesync.open(access(), timeout=LIMIT)
         readers = [source.read(after=first, follow=True) for source in (log, remote) for _ in range(4)]
         log.append("before")
         assert {next(reader).text for reader in readers} == {"before"}
-        cluster.kill(0)  # open() has noted its copy, the first of equally long ones
+        cluster.kill(0)
         log.append("after")
         assert {next(reader).text for reader in readers} == {"after"}
         assert texts(log.read(after=first)) == ["before", "after"]
         cluster.cli("stop", "1", "2")
-        assert texts(log.read(after=first)) == ["before", "after"]
         with pytest.raises(TimeoutError, match="No node served the read"):
             list(votesync.open(access(), timeout=0.2).read())
     cluster.cli("start", "all")
@@ -184,8 +183,6 @@ def test_invariant_113_the_file_is_read_without_nodes_only_if_it_is_known_to_be_
     assert cluster.cli("file", "--messages").stdout == "paid\n"  # a node that still runs has seen no power cut
     cluster.kill(0)
     assert "votesync up" in cluster.cli("file", code=1).stderr
-    with pytest.raises(TimeoutError, match=r"may lack the last messages.*votesync up"):
-        list(votesync.open(cluster.directory, timeout=0.2).read())
     cluster.cli("start", "0")
     cluster.cli("stop", "0")
     cluster.cli("file", code=1)  # without a majority, nothing was repaired
@@ -194,7 +191,6 @@ def test_invariant_113_the_file_is_read_without_nodes_only_if_it_is_known_to_be_
     cluster.kill(2)
     cluster.cli("stop", "all")
     assert cluster.cli("file", "--messages").stdout == "paid\nshipped\n"
-    assert texts(votesync.open(cluster.directory, timeout=LIMIT).read()) == ["paid", "shipped"]
 
 
 @pytest.mark.parametrize("words", [(), ("--copies",)], ids=["shared", "copies"])
@@ -214,7 +210,7 @@ def test_a_file_that_was_edited_after_a_clean_stop_is_not_read_but_a_copied_one_
     until(lambda: b"12.50" in file.read_bytes(), "the file is written again")
 
 
-def test_a_file_that_was_edited_before_the_stop_is_not_printed(make_cluster):
+def test_a_file_that_was_edited_before_the_stop_is_not_read(make_cluster):
     cluster = start(make_cluster("edited", 1))
     cluster.cli("send", "paid 12.50")
     with cluster.project.output.open("r+b") as file:
@@ -222,6 +218,9 @@ def test_a_file_that_was_edited_before_the_stop_is_not_printed(make_cluster):
         file.write(b"9")
     cluster.cli("stop", "all")
     assert "votesync up" in cluster.cli("file", "--messages", code=1).stderr
+    for where in cluster.directory, cluster.project.file:  # the state file finds the first, and `access` the second
+        with pytest.raises(TimeoutError, match="votesync up"):
+            list(votesync.open(where, timeout=0.2).read())
 
 
 def test_a_file_that_was_cut_after_a_clean_stop_is_not_read(make_cluster):

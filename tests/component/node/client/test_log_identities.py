@@ -128,11 +128,8 @@ async def test_a_new_log_neither_writes_nor_reads_at_a_node_that_does_not_tell_t
             await eventually(lambda: len(requests) > 3 or append.done())
             append.cancel()
             assert {request["op"] for request in requests} == {"hello"}
-            if place == "team.votesync":
-                with pytest.raises(votesync.ReadDenied, match="does not tell the cluster's identity"):
-                    await anext(log.read())
-            else:
-                assert [entry.text async for entry in log.read()] == ["ours"]
+            with pytest.raises(votesync.ReadDenied, match="does not tell the cluster's identity"):
+                await anext(log.read())
 
 
 def test_a_log_continues_when_its_project_gets_nodes_of_the_users(tmp_path):

@@ -62,7 +62,6 @@ class World:
         self.nodes = list(nodes)
         self.file = file
         self.place = place_of(range(len(nodes)), None if file is None else Path("output.txt"))
-        self.is_file_whole = True
         self.moved_to = None
         self.now = 0.0
         self.searches = 0
@@ -105,8 +104,8 @@ class World:
                 return self.connect(self.nodes[address.port], json.loads(request)["offset"])
             case machine.Receive(timeout):
                 return self.receive(timeout)
-            case machine.ReadFile(_, offset, needs_whole):
-                return None if needs_whole and not self.is_file_whole else self.file[offset:]
+            case machine.ReadFile(_, offset):
+                return self.file[offset:]
             case machine.Sleep(seconds):
                 self.now += seconds
         return None
@@ -181,32 +180,15 @@ def test_the_local_file_is_read_if_no_node_serves(node):
     assert world.now < 3.1, "a second for each node of a majority"
 
 
-@pytest.mark.parametrize("others", [DOWN, HANGS, refuses("no_quorum"), refuses("unreadable")])
-def test_a_file_that_a_node_has_found_damaged_is_never_read(others):
-    world = World(others, refuses("unreadable"), others, file=log_of("altered"))
+@pytest.mark.parametrize("others", [DOWN, HANGS, refuses("no_quorum")])
+def test_a_timeout_names_the_damage_that_a_node_has_found(others):
     with pytest.raises(TimeoutError, match="because of unreadable"):
-        world.texts()
+        World(others, refuses("unreadable"), others).texts()
 
 
-def test_a_following_reader_waits_for_the_repair_even_if_the_node_that_found_the_damage_dies():
-    world = World(refuses("unreadable"), file=log_of("altered"))
-    chunks = world.chunks(Cursor(), follow=True)
-    assert world.run_for(1, chunks) == b""
-    world.nodes[0] = DOWN
-    assert world.run_for(60, chunks) == b""
-    world.nodes[0] = serves(log_of("a"), then=DOWN)
-    assert next(filter(None, chunks)) == log_of("a")
-    world.nodes[0] = DOWN
-    world.file = log_of("a", "b")
-    assert world.run_for(1, chunks) == log_of("b")
-
-
-def test_a_file_that_may_lack_its_end_is_followed_but_not_read_to_its_end():
-    world = World(DOWN, file=log_of("a"))
-    world.is_file_whole = False
-    assert world.run_for(1, world.chunks(Cursor(), follow=True)) == log_of("a")
-    with pytest.raises(TimeoutError, match="Run `votesync up`"):
-        world.texts()
+def test_a_timeout_names_up_if_no_node_listens():
+    with pytest.raises(TimeoutError, match="run `votesync up`"):
+        World(DOWN, DOWN, DOWN).texts()
 
 
 def test_one_silent_node_is_no_reason_to_read_the_file():

@@ -53,7 +53,7 @@ def test_a_context_without_the_data_gets_no_file(tmp_path, app):
 
 def test_a_dockerfile_that_is_written_later_gets_no_secret(tmp_path):
     votesync(tmp_path, "generate", "--nodes", "1", "--clients", "0")
-    assert read_lines(tmp_path / ".dockerignore") == [*DATA, f"**/*-{STAMP}.tar.gz", "**/?*.votesync"]
+    assert read_lines(tmp_path / ".dockerignore") == [*DATA, "report.html", f"**/*-{STAMP}.tar.gz", "**/?*.votesync"]
 
 
 @pytest.mark.skipif(sys.platform == "win32" or os.geteuid() == 0, reason="root may write any file")

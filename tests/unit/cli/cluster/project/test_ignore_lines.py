@@ -28,3 +28,17 @@ FILE = "shared_data/output.txt"
 def test_only_what_is_missing_is_added_and_only_once(text, missing):
     assert list_missing_lines(text, [STATE, FILE]) == missing
     assert list_missing_lines("\n".join([text, *missing]), [STATE, FILE]) == []
+
+
+@pytest.mark.parametrize(
+    ("exception", "is_listed_again"),
+    [
+        pytest.param("!**/*.tar.gz", True, id="all archives are wanted"),
+        pytest.param("!lab-20270110T120000Z.tar.gz", False, id="one backup is wanted"),
+    ],
+)
+def test_only_an_exception_that_names_a_backup_frees_it(exception, is_listed_again):
+    backups = "**/*-????????T??????Z.tar.gz"
+    missing = list_missing_lines(f"{backups}\n{exception}", [backups])
+    assert missing == [backups] * is_listed_again
+    assert list_missing_lines("\n".join([backups, exception, *missing]), [backups]) == []
