@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from dataclasses import replace
-from itertools import takewhile
 from math import inf
 from pathlib import Path
 from typing import Annotated
@@ -32,7 +31,6 @@ from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
 from votesync_cli.operations.verification import CheckOptions, check_run
 from votesync_cli.output.advice import format_command
 from votesync_cli.result import CommandResult
-from votesync_cli.verify.finding import Code
 from votesync_cli.verify.readers.history import Histories
 from votesync_cli.verify.readers.unanswered import find_unanswered
 from votesync_cli.verify.verdict import Report
@@ -44,7 +42,7 @@ from votesync_cli.views.report.plots import draw_report_plots
 from votesync_cli.views.report.scan import scan_rounds
 from votesync_cli.views.report.tables import build_headline, list_answer_tables, list_last_steps
 from votesync_cli.views.timeline.building import read_windows, save_page
-from votesync_cli.views.timeline.page import list_last_lines, list_last_lines_by_node
+from votesync_cli.views.timeline.page import list_last_lines_by_node
 from votesync_cli.views.timeline.verdict import locate_violations
 
 HtmlOption = Annotated[
@@ -158,13 +156,7 @@ def _check_for_report(
     if not (found.project or found.directory or found.file.exists()):  # only vote logs or histories were named
         return found, None, read_run_histories(found)
     checked = check_run(found, options)
-    verdict = conclude_run(checked, options.request, may_be_stale=may_be_stale)
-    if found.rollback_log and verdict.conclusion.reason is Code.FAILED_START:  # only that log has the traceback
-        error, *rest = found.rollback_log.read_text("utf-8", "replace").splitlines()
-        lines = list_last_lines([error, *takewhile(lambda line: line.startswith(" "), rest)])
-        findings = [replace(verdict.conclusion.findings[0], lines=tuple(("", line) for line in lines))]
-        verdict = replace(verdict, conclusion=verdict.conclusion._replace(findings=findings))
-    return checked.run_evidence, verdict, checked.evidence.histories
+    return checked.run_evidence, conclude_run(checked, options.request, may_be_stale=may_be_stale), checked.evidence.histories
 
 
 def _report_notes(reader: RunReader, recording: Recording, client_stats: ClientSummary | None) -> Iterator[str]:

@@ -20,6 +20,7 @@ from votesync_cli.evidence.reading.earlier_starts import (
     describe_lost_beginning,
     describe_older_lines,
     describe_untested_code,
+    quote_failed_start,
 )
 from votesync_cli.evidence.reading.evidence import NO_OVERRIDES, RunEvidence
 from votesync_cli.evidence.reading.missing_file import describe_other_files
@@ -106,7 +107,6 @@ def _prefer_last_result(report: Report, verdict: RunVerdict, run_evidence: RunEv
         return report
     is_worse_now = report.conclusion.result is Result.FAIL and last.result is not Result.FAIL
     is_current = verdict.is_current(directory, run_evidence.file, run_evidence.size, run_evidence.services)
-    last = last._replace(clause=last.sentence.removeprefix(f"{last.result}: ").removesuffix("."))
     return replace(report, conclusion=last) if is_current and not is_worse_now else report
 
 
@@ -144,6 +144,7 @@ def _gather_facts(
         crash_remedy="" if report.blocks else advise_on_fresh_start(run_evidence),
         untested_code=describe_untested_code(report, run_evidence) if evidence.may_be_custom else "",
         has_failed_start=bool(describe_failed_start(run_evidence)),
+        start_error=quote_failed_start(run_evidence),
         may_be_custom=evidence.may_be_custom,
         is_only_text=not (run_evidence.project or run_evidence.record_directory),
         is_strict=request.is_strict,

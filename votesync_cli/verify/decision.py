@@ -60,7 +60,6 @@ class Conclusion(NamedTuple):
         findings: All findings, the most important first.
         next_step: A sentence, followed by commands on indented lines. It may be empty.
         idle_nodes: The nodes that still run, if the file has stopped growing and may not be whole.
-        clause: The sentence without the result, for a heading. It is not stored.
     """
 
     result: Result
@@ -70,7 +69,11 @@ class Conclusion(NamedTuple):
     findings: Sequence[Finding] = ()
     next_step: str = ""
     idle_nodes: Sequence[NodeRow] = ()
-    clause: str = ""
+
+    @property
+    def clause(self) -> str:
+        """The sentence without the result, for a heading."""
+        return self.sentence.removeprefix(f"{self.result}: ").removesuffix(".")
 
     @property
     def page(self) -> tuple[PagePart, ...]:
@@ -113,8 +116,7 @@ def decide(findings: Iterable[Finding], needs: Collection[Question], steps: Mapp
     separator = "\n" if any("\n" in each for each in advice) else " "  # a command needs its line to itself
     step = separator.join(filter(None, [*advice, steps.get(Step.COUNT if lacks_only_count else reason.step)]))
     answers = [_choose_answer(question, found) for question in Question]
-    clause = _join_texts(deciding)
-    return Conclusion(result, reason, f"{result}: {clause}.", answers, found, step, clause=clause)
+    return Conclusion(result, reason, f"{result}: {_join_texts(deciding)}.", answers, found, step)
 
 
 def _choose_answer(question: Question, ordered: Sequence[Finding]) -> Answer:

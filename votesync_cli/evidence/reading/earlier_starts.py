@@ -1,5 +1,6 @@
 """Says what in a file is older than the last start of the nodes, whose program may have been edited since."""
 
+from itertools import takewhile
 from pathlib import Path
 
 from votesync_cli.cluster.deploy.edited_scripts import describe_edited_script
@@ -11,6 +12,7 @@ from votesync_cli.evidence.runs import store
 from votesync_cli.evidence.runs.file_copies import describe_old_file
 from votesync_cli.evidence.runs.recorded_services import has_other_nodes
 from votesync_cli.sections.reader import find_overlaps
+from votesync_cli.support.printed_errors import escape_for_terminal
 from votesync_cli.verify.readers.quoting import count_lines
 from votesync_cli.verify.readers.reader import BlockBatch, read_blocks
 from votesync_cli.verify.rules.check import Evidence
@@ -121,6 +123,16 @@ def describe_failed_start(run_evidence: RunEvidence) -> str:
     if runs and runs[-1].has_failed_update and not _has_unrecorded_start(run_evidence):
         return "The last start failed before any new code ran, so this is the run before it. Fix that failure first."
     return ""
+
+
+def quote_failed_start(run_evidence: RunEvidence) -> tuple[tuple[str, str], ...]:
+    """Return the error of a start that was rolled back, with its traceback, which only that log has. Raises: OSError."""
+    log = run_evidence.rollback_log
+    if not (log and has_failure(log)):
+        return ()
+    with log.open(encoding="utf-8", errors="replace") as file:
+        lines = next(file), *takewhile(lambda line: line.startswith(" "), file)
+    return tuple(("", escape_for_terminal(line.rstrip())) for line in lines)
 
 
 def describe_untested_code(report: CheckedFile, run_evidence: RunEvidence) -> str:

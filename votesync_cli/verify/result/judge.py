@@ -43,7 +43,7 @@ def judge_run(facts: RunFacts, steps: Mapping[Step, str] | None = None) -> Concl
     findings = [excuse_failure(finding, test, facts.crash_remedy) for finding, test in found]
     conclusion = decide(findings, _choose_needs(facts), steps)._replace(idle_nodes=list(_describe_idle_nodes(facts)))
     clause = _summarize(conclusion, facts)
-    return conclusion._replace(sentence=f"{conclusion.result}: {clause}.", clause=clause)
+    return conclusion._replace(sentence=f"{conclusion.result}: {clause}.")
 
 
 def _excuse_shortfall(finding: Finding, facts: RunFacts) -> Finding:

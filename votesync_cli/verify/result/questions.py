@@ -23,7 +23,8 @@ def check_users_nodes(facts: RunFacts) -> Findings:
         for check in check_running, check_messages, check_writers, check_order, check_format:
             yield from check(facts)
         return
-    yield on_run(Code.FAILED_START if facts.has_failed_start else Code.OLD_CODE, make_clause(facts.untested_code))
+    code = Code.FAILED_START if facts.has_failed_start else Code.OLD_CODE
+    yield on_run(code, make_clause(facts.untested_code), facts.start_error)
     for on_question in on_messages, on_writers, on_order, on_format:
         yield on_question(Code.NO_EVIDENCE, "the current code has written none of the file")
     yield from (on_format(Code.OTHER_FORMAT, difference) for difference in facts.file.format_differences)

@@ -115,6 +115,7 @@ class RunFacts(NamedTuple):
     crash_remedy: str = ""  # how to put the old file back, if the nodes have started with one that --fresh has emptied
     untested_code: str = ""  # a sentence, if the current code of the user's nodes has written none of the file
     has_failed_start: bool = False  # that is why the code is untested
+    start_error: tuple[tuple[str, str], ...] = ()  # the lines that show it
     may_be_custom: bool = True
     is_only_text: bool = False  # the file belongs to no project and no run
     is_strict: bool = False

@@ -359,8 +359,10 @@ def test_a_start_that_was_rolled_back_fails_whatever_the_old_file_has(lab, conte
         assert f"is from an earlier start. Fix the cause of that failure first. {ADVICE}" in said
 
 
-def test_the_report_of_a_start_that_was_rolled_back_has_its_traceback(lab):
+def test_a_start_that_was_rolled_back_shows_its_traceback_in_the_finding_and_the_report(lab):
     roll_back(lab, "votesync: node0 exited.\n  node0 | KeyError: vote\n" + "node1 | waits\n" * 30)
+    finding = json.loads(lab.run("verify", "--json", code=1).splitlines()[-1])["findings"][0]
+    assert [line for _, line in finding["lines"]] == ["votesync: node0 exited.", "  node0 | KeyError: vote"]
     assert "FAIL: the last start has failed" in lab.run("report", "--html", "page.html")
     assert "node0 | KeyError: vote" in (lab.project.directory / "page.html").read_text("utf-8")
 
