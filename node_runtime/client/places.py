@@ -169,8 +169,11 @@ def _read_local_engine_state(path: Path) -> ClusterLocation | None:
 
 
 def _find_python() -> str:
-    """Return the interpreter of this program. Where Python is embedded, as in uWSGI, `sys.executable` is the server."""
-    if Path(sys.executable or "").name.lower().startswith(("python", "pypy")):
+    """Return the interpreter of this program. In uWSGI, `sys.executable` is the server, or outside the environment."""
+    executable = Path(sys.executable or "")
+    if executable.name.lower().startswith(("python", "pypy")) and (
+        sys.prefix == sys.base_prefix or executable.is_relative_to(sys.prefix)
+    ):
         return sys.executable
     version = f"{sys.version_info.major}.{sys.version_info.minor}"
     for prefix in (sys.prefix, sys.base_prefix):
