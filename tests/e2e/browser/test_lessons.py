@@ -39,7 +39,7 @@ def test_each_step_of_a_lesson_comes_true_on_three_nodes_and_shows_its_point(ope
         outputs.append(page.inner_text("#output"))
 
     play_lesson(page, check_step)
-    assert "passes" in outputs[-1]
+    assert "PASS: " in outputs[-1]
     if name == "zombie-writer":
         assert "stale permission" in outputs[2]
 

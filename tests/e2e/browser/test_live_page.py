@@ -396,5 +396,5 @@ def test_each_new_run_is_shown_as_by_a_live_that_was_just_started(open_page, tmp
             expect(page.locator("#entries")).to_contain_text(text)
             expect(page.locator("#orders")).to_be_visible()
             assert not page.evaluate("globalThis.isOldPage")
-        expect(page.locator("#proof")).to_contain_text("(1 in all)")
+        expect(page.locator("#proof")).to_contain_text("PASS: 1 message;")
         expect(page.locator("#entries span")).to_have_text(["In a new file"])

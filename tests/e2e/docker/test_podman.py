@@ -66,7 +66,7 @@ def test_a_cluster_runs_on_podman(podman, base_image, tmp_path):
         run("kill", "2")
         run("start", "2")
         assert "3 of 3 clients finished" in run("wait", "--timeout", "120")
-        assert "passes" in run("verify")
+        assert "PASS: " in run("verify")
         rounds = [
             line for line in run("tail", "--json", "--no-follow", "-n", "1000").splitlines() if '"event": "round"' in line
         ]

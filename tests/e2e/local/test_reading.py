@@ -223,6 +223,16 @@ def test_a_file_that_was_edited_before_the_stop_is_not_read(make_cluster):
             list(votesync.open(where, timeout=0.2).read())
 
 
+def test_a_saved_page_has_only_the_messages_of_its_rounds(make_cluster):
+    cluster = start(make_cluster("saved", 1))
+    cluster.cli("send", "not for the page")
+    cluster.cli("send", "for everybody")
+    cluster.cli("timeline", "--last", "1", "--html", "page.html")
+    page = (cluster.directory / "page.html").read_text("utf-8")
+    assert "for everybody" in page
+    assert "not for the page" not in page
+
+
 def test_a_file_that_was_cut_after_a_clean_stop_is_not_read(make_cluster):
     cluster = start(make_cluster("cut", 1))
     cluster.cli("send", "paid")

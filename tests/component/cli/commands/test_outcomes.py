@@ -361,7 +361,7 @@ def test_a_start_that_was_rolled_back_fails_whatever_the_old_file_has(lab, conte
 
 def test_a_start_that_was_rolled_back_shows_its_traceback_in_the_finding_and_the_report(lab):
     roll_back(lab, "votesync: node0 exited.\n  node0 | KeyError: vote\n" + "node1 | waits\n" * 30)
-    finding = json.loads(lab.run("verify", "--json", code=1).splitlines()[-1])["findings"][0]
+    finding = read_totals(lab, code=1)["findings"][0]
     assert [line for _, line in finding["lines"]] == ["votesync: node0 exited.", "  node0 | KeyError: vote"]
     assert "FAIL: the last start has failed" in lab.run("report", "--html", "page.html")
     assert "node0 | KeyError: vote" in (lab.project.directory / "page.html").read_text("utf-8")
