@@ -1,6 +1,5 @@
 """A node's errors, grouped by cause. Bugs raise AssertionError instead (invariant 56)."""
 
-RECOVER_HINT = "If a majority of the nodes is gone for good, see `votesync recover`."  # added to every `no_quorum` error
 HOLD_REASON = "its election timer is held"
 HOLD_ADVICE = "run `votesync fault timeout NODE` or `votesync fault heal hold`"
 # Ends the reason of a node that has known no leader for long. It cannot tell whether the others have one.

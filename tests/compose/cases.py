@@ -306,7 +306,7 @@ BUILDS = {
     "build arguments from the shell": keys("build: {context: ., args: [HOME, UNSET, EMPTY=]}"),
     "build arguments from the shell, as a mapping": keys("build: {context: ., args: {HOME: , UNSET: }}"),
     "a Dockerfile, a target and a network": keys("build: {context: ./x, dockerfile: my.Dockerfile, target: t, network: host}"),
-    "other keys of a build": keys("build: {context: ., no_cache: true}").noted("ignores `build.no_cache`"),
+    "other keys of a build": keys("build: {context: ., no_cache: true}").noted("`build.no_cache` needs Compose 2"),
     "an inline Dockerfile": keys("build: {dockerfile_inline: FROM x}").refused("`dockerfile_inline`"),
     "a build from a repository": keys("build: https://example.invalid/x.git").refused("a directory on this machine"),
 }

@@ -57,7 +57,7 @@ def run_with_votesync(project, *up_words):
     up, tail, wait, verify, down = (line.partition("#")[0].split()[1:] for line in read_block("sh").splitlines())
     started = project.cli(*up, *up_words)
     assert "5 nodes and 5 clients" in started.stdout
-    assert "neither node nor client" not in started.stderr
+    assert "neither node nor client" not in started.stdout
     assert list_services(project) == NODES | CLIENTS
     assert "5 of 5 clients finished" in project.cli(*wait).stdout
     assert project.cli(*tail, "--no-follow").stdout.count("I write message") == 10

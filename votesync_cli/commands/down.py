@@ -10,7 +10,7 @@ from votesync_cli.cluster.engines.context import compose_sources, read_project_o
 from votesync_cli.cluster.engines.existing import describe_other_containers
 from votesync_cli.cluster.project import journals, removal
 from votesync_cli.cluster.project.compose.assumed_roles import describe_assumed_roles
-from votesync_cli.cluster.project.services import ComposeProject, describe_other_services
+from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.errors import UsageError
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.remove import RemovalResult, describe_recorded_run, remove_project
@@ -43,8 +43,6 @@ def down(
         print_note(roles)
     with show_steps(global_options):
         result = remove_project(global_options, project, record=keep, volumes=volumes)
-    if left := [name for name in project.other_services if name not in project.other_jobs]:
-        print_note(describe_other_services(left))
     keeps_data = volumes and not project.services and any(project.paths.data.glob("*/*"))
     keeps_data = keeps_data and not result.has_discarded_remote_journals  # what is left of these is only a copy
     has_file = os.path.lexists(project.file)

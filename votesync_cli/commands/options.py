@@ -45,6 +45,8 @@ def output_option(*flags: str, kind: str, help: str) -> Any:
     beginning = _OUTPUT_KINDS[kind]
 
     def check_output(path: Path | None) -> Path | None:
+        if path is not None and path.is_dir():
+            raise UsageError(f"{flags[-1]} needs the name of a file, but {path} is a directory.", "Name a file in it.")
         if path is not None and file_size(path):
             with translate_os_errors(path), path.open("rb") as file:
                 if not re.match(beginning, file.read(256).removeprefix(codecs.BOM_UTF8)):

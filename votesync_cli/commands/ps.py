@@ -4,7 +4,6 @@ from collections.abc import Sequence
 
 from votesync_cli.cluster.engines.base import EXITED_STATES, ServiceState
 from votesync_cli.cluster.engines.existing import describe_other_containers
-from votesync_cli.cluster.project.services import describe_other_services
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.inspection import list_services
 from votesync_cli.operations.rows import build_service_row, sort_services
@@ -22,8 +21,6 @@ def ps(global_options: GlobalOptions) -> CommandResult:
       votesync ps --json
     """
     listing = list_services(global_options)
-    if listing.other_services:
-        print_note(describe_other_services(listing.other_services))
     if listing.other_containers:
         description = describe_other_containers(listing.project, listing.other_containers)
         if not listing.services:

@@ -16,7 +16,7 @@ from votesync_cli.cluster.engines.context import last_lines, open_project
 from votesync_cli.cluster.engines.idle_clients import describe_untested_nodes
 from votesync_cli.cluster.engines.node_status import not_working_reason
 from votesync_cli.cluster.engines.polling import POLL_INTERVAL, poll_for, query_in_parallel, wait_until
-from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, ComposeProject, Service, describe_other_services
+from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, ComposeProject, Service
 from votesync_cli.commands.options import parse_timeout, timeout_option
 from votesync_cli.errors import CommandFailed, Inconclusive, TimedOut
 from votesync_cli.evidence.reading.earlier_starts import describe_failed_start
@@ -92,7 +92,7 @@ def _require_own_nodes_only(project: ComposeProject) -> None:
     can_send = project.node_protocol == "json"  # nodes with another protocol may crash on `send`
     if project.other_services:
         raise Inconclusive(
-            f"{project.file.name} declares no service as a client. {describe_other_services(project.other_services)}",
+            f"{project.file.name} declares none of these services as a client: {', '.join(project.other_services)}.",
             f"{DECLARE_CLIENT_HINT} Or send messages with {format_command('send')}." if can_send else DECLARE_CLIENT_HINT,
         )
     if not project.node_kind.is_built_in:  # nothing shows whether the user's nodes work

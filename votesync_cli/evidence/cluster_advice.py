@@ -6,11 +6,10 @@ This module does no I/O.
 
 from collections.abc import Container, Iterator, Sequence
 
-from node_runtime.errors import RECOVER_HINT
 from node_runtime.protocol.formatting import plural
 from votesync_cli.cluster.engines.base import NodeStatus, advise_on_idle_nodes
 from votesync_cli.evidence.lag import find_leader
-from votesync_cli.output.advice import add_project_flags, format_command
+from votesync_cli.output.advice import advise_on_lost_majority, format_command
 from votesync_cli.support.majority import is_majority
 
 _BLOCKING_KINDS = frozenset({"cut", "drop", "delay", "rate"})  # these faults can keep nodes from electing a leader
@@ -63,7 +62,9 @@ def advise_on_cluster(nodes: Sequence[NodeStatus]) -> str:
     steps = advise_on_obstacles(nodes)
     if steps or _can_elect(nodes) or not _may_need_recovery(nodes):
         return steps
-    return add_project_flags(RECOVER_HINT)
+    if any(node.state == "running" and not (node.has_answered or node.has_host_problem) for node in nodes):
+        return f"The nodes may be starting, or busy. If that lasts, run {format_command('restart all')}."
+    return advise_on_lost_majority()
 
 
 def advise_on_obstacles(nodes: Sequence[NodeStatus]) -> str:

@@ -25,7 +25,6 @@ from votesync_cli.cluster.engines.any_engine import fetch_files
 from votesync_cli.cluster.engines.base import ACTIVE_STATES, Engine, NodeStatus, ServiceState
 from votesync_cli.cluster.engines.node_status import no_links_error, query_node_statuses, wait_for_client_ports
 from votesync_cli.cluster.project import project_files
-from votesync_cli.cluster.project.file_set import advise_on_putting_back
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import DEFAULT_BASE_IMAGE
 from votesync_cli.errors import BuildFailed, CheckFailed, CommandFailed, Interrupted, UsageError
@@ -169,8 +168,6 @@ def _start_first(
         begun.append((run, evaluation.ClientTraffic.begin(project)))
         run.is_emptied = settings.fresh and bool(project.declared_file) and project.output.exists()
         run.old_file = old.old_file
-        if old.old_file:
-            cleanup.callback(_mention_old_content, run, old, settings)
         _print_plan(run, settings)
         with contextlib.ExitStack() as on_failure:
             if not settings.fresh:
@@ -267,20 +264,6 @@ def _remove_afterwards(options: GlobalOptions, project: ComposeProject, run: Slo
     finally:
         print_progress("Stopping the project, which the test has started.")
         remove_project(options, project, record=True, guard=lambda engine, _: run.hold_next_turn(TurnHolder(engine, project)))
-
-
-def _mention_old_content(run: SlowRun, old: OldCluster, settings: ChaosSettings) -> None:
-    """If a node has read the file that `--fresh` had emptied, say how to test it with the content that it may need."""
-    if not run.has_read_before_write or run.growth.messages:  # a file in the assignment's format may well begin empty
-        return
-    start = f"A node read {project_files.relative_to_cwd(run.project.output)} while it was still empty."
-    command = f"{format_command(f'chaos {settings.format_options()}')}, without --fresh"
-    if copy := old.old_file:
-        place = f"Its old content is in {project_files.relative_to_cwd(copy)}."
-        advice = advise_on_putting_back(run.project, copy)
-        print_note(f"{start} {place} To test with that content, put it back, and run {command}.\n{advice}")
-    else:
-        print_note(f"{start} Its old content is back in place. To test with that content, run {command}.")
 
 
 def _check_node_count(project: ComposeProject, nodes: int | None) -> None:

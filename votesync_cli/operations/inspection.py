@@ -16,7 +16,7 @@ STATUS_TIMEOUT = 2.0  # seconds
 
 
 class ServiceList(NamedTuple):
-    """The names of a project and of its engine, and the services that exist there. `other_services` are Compose's.
+    """The names of a project and of its engine, and the services that exist there.
 
     `other_containers` run too, but only a compose file, which is missing or unusable, could say what they are.
     `unnumbered` names the services whose ids votesync has chosen.
@@ -25,7 +25,6 @@ class ServiceList(NamedTuple):
     project: str
     engine: str
     services: Sequence[ServiceState]
-    other_services: Sequence[str] = ()
     other_containers: Sequence[str] = ()
     unnumbered: Sequence[str] = ()
 
@@ -49,7 +48,7 @@ def list_services(global_options: GlobalOptions) -> ServiceList:
         observed = engine.observe_with_ports(project)
     declared = {service.name: service.has_declared_id for service in (*project.services, *project.switched_off)}
     unnumbered = [each.service for each in observed if not declared.get(each.service, not project.has_assumed_roles)]
-    return ServiceList(project.name, engine.name, observed, project.other_services, others, unnumbered)
+    return ServiceList(project.name, engine.name, observed, others, unnumbered)
 
 
 def query_cluster(global_options: GlobalOptions, timeout: float = STATUS_TIMEOUT) -> ClusterStatus:

@@ -140,3 +140,8 @@ def add_project_flags(text: str) -> str:
 def quote_word(word: str | os.PathLike[str]) -> str:
     """Return a path or another argument as it has to be typed into this platform's shell."""
     return system.shell_quote(os.fspath(word))
+
+
+def advise_on_lost_majority() -> str:
+    """Return the last resort. It needs the whole cluster in view, so no node gives it to a client."""
+    return f"If a majority of the nodes is gone for good, see {format_command('recover')}."

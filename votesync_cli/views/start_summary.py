@@ -19,19 +19,7 @@ from votesync_cli.output.advice import (
     quote_word,
 )
 from votesync_cli.result import CommandResult, Said, Table, plural
-from votesync_cli.support.debug_log import log_suppressed_error
 
-# Suggested at the first start of a project: a command and its description.
-NEXT_STEPS = (
-    ("send hello", "write a message"),
-    ("tail", "watch the votes; Ctrl-C ends only the view"),
-    ("live", "watch them in the browser"),
-    ("explain 1", "follow one message: vote, permission, write"),
-    ("kill {node}", "break something, in another terminal"),
-    ("verify", "check {file}"),
-    ("wait", "wait until all clients have finished{duration}"),
-    ("down", "stop and remove the cluster"),
-)
 _OLD_CODE = "Processes that were running keep their old code."
 
 
@@ -73,6 +61,8 @@ def summarize_start(started: StartResult) -> Said:
     if project.insecure_warning:
         lines.append(project.insecure_warning)
     unstarted = [name for name in project.other_services if name not in started.dependencies]
+    if started.changes and unstarted:
+        lines.append(f"Left to Compose, as neither node nor client: {', '.join(unstarted)}.")
     if started.changes and project.leaves_clients_to_compose and unstarted:
         lines.append(DECLARE_CLIENT_HINT)
         if started.engine == "docker":  # containers could not reach the nodes of another engine
@@ -126,41 +116,14 @@ def _keeps_programs(started: StartResult) -> bool:
 
 
 def _format_next_steps(project: ComposeProject) -> list[str]:
-    """Return `NEXT_STEPS` as aligned lines that can be pasted for this project."""
+    """Return three commands for the first start of a project, as aligned lines that can be pasted."""
     output_name = f"*/{OUTPUT_FILE}" if project.has_copies else OUTPUT_FILE
     file = project.declared_name or f"{project.shared_dir.name}/{output_name}"
-    is_built_in = project.node_kind.is_built_in
-    # Custom nodes need not report which of them is the leader, so suggest an id for them.
-    node = "leader" if is_built_in else project.nodes[-1].id
-    values = {"node": node, "file": file, "duration": _describe_duration(project)}
-    steps = [(command.format(**values), description.format(**values)) for command, description in NEXT_STEPS]
-    applies = {
-        "send hello": is_built_in and not project.clients,
-        "explain 1": is_built_in and project.clients,
-        "wait": project.clients,
-    }
-    steps = [step for step in steps if applies.get(step[0], True)]
-    if project.declared_file and not project.clients:
-        steps.insert(-2, ("wait --idle 5", "wait until the nodes have finished, or write no more"))
-    if not is_built_in:
-        steps[0] = "tail", "watch what the nodes print; Ctrl-C ends only the view"
-        steps[1] = "live", "watch the nodes in the browser"
+    first = "tail", "watch what the nodes print; Ctrl-C ends only the view"
+    if project.node_kind.is_built_in:
+        first = ("tail", "watch the votes; Ctrl-C ends only the view") if project.clients else ("send hello", "write a message")
+    steps = [first, ("verify", f"check {file}"), ("down", "stop and remove the cluster")]
     return format_command_list(steps, replace(get_project_flags(), engine=None))  # `up` has recorded the engine
-
-
-def _describe_duration(project: ComposeProject) -> str:
-    """Return a clause that says how long the clients will send, or "" if they have no rate."""
-    seconds = 0.0
-    for client in project.own_clients:
-        try:
-            messages = int(client.environment["MESSAGES"])
-            rate = float(client.environment.get("RATE") or 0)
-        except KeyError, ValueError:  # a hand-written compose file; the client itself reports the mistake
-            log_suppressed_error()
-            return ""
-        if rate:
-            seconds = max(seconds, messages / rate)
-    return f", in about {seconds:,.0f} s" if seconds >= 1 else ""
 
 
 def _have_all_ended(nodes: Sequence[NodeStatus] | None) -> bool:

@@ -12,7 +12,7 @@ from operator import itemgetter
 from typing import Any
 from weakref import WeakValueDictionary
 
-from node_runtime.errors import RECOVER_HINT, ClientProtocolError
+from node_runtime.errors import ClientProtocolError
 from node_runtime.net.clients.interfaces import GatewayBackend, ReplySink, WaitReason, check_cluster
 from node_runtime.net.clients.pacing import SLICE
 from node_runtime.protocol.blocks import DemoBlock, TimedBlock
@@ -252,8 +252,6 @@ class JsonHandler:
         """See `Replies`."""
         self.overhead += 1
         self._track_single()
-        if code == "no_quorum":
-            text = f"{text}. {RECOVER_HINT}"
         line = error_line(code, text, session=session, seq=seq, retry=retry, expected=expected)
         replies = self._sessions.get(session) or SessionReplies(session)
         for ready in replies.failed(seq, line, submitted=True):
@@ -422,7 +420,7 @@ class JsonHandler:
             )
         else:
             why = "this node cannot reach a majority to confirm it; try again, or use another node"
-            self._sink.reply(error_line("no_quorum", f"{why}. {RECOVER_HINT}", session=session, retry=True))
+            self._sink.reply(error_line("no_quorum", why, session=session, retry=True))
 
     def _submit(self) -> None:
         if self._unsubmitted:

@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any, Protocol
 
 from node_runtime.clock import steady_ticks
-from node_runtime.errors import RECOVER_HINT, ClientProtocolError
+from node_runtime.errors import ClientProtocolError
 from node_runtime.net.clients.interfaces import GatewayBackend, check_cluster
 from node_runtime.protocol.block_parser import BLOCK_START
 from node_runtime.protocol.budget import READ_CHUNK, READERS
@@ -165,7 +165,7 @@ class Readers:
                 self._finish(stream, error_line("unavailable", f"{outage}; use another node", retry=True))
             elif end is None:
                 why = "this node cannot reach a majority to confirm the end of the log; use another node"
-                self._finish(stream, error_line("no_quorum", f"{why}. {RECOVER_HINT}", retry=True))
+                self._finish(stream, error_line("no_quorum", why, retry=True))
             elif not stream.has_started and stream.offset > end:
                 self._finish(stream, error_line("bad_offset", f"the log ends at offset {end}"))
             else:

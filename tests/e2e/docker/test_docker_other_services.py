@@ -28,7 +28,7 @@ def test_one_access_file_serves_a_container_and_this_machine_after_down_and_up(m
     cluster = make_cluster("app")
     cluster.cli("generate", "--nodes", "3", "--clients", "0")
     follow_recipe(cluster, base_image)
-    assert cluster.cli("up", "--engine", "docker").stderr.count("Left to Compose") == 1
+    assert cluster.cli("up", "--engine", "docker").stdout.count("Left to Compose") == 1
     (cluster.directory / "log.votesync").write_text(cluster.cli("access").stdout)
     cluster.cli("down")
     cluster.cli("up")
@@ -43,7 +43,7 @@ def test_one_access_file_serves_a_container_and_this_machine_after_down_and_up(m
     assert cluster.cli("kill", nodes[2]).stdout == "Killed node 2 (cluster_sync_3)\n"
     assert "app is neither a node nor a client" in cluster.cli("kill", app, code=2).stderr
 
-    assert cluster.cli("down").stderr.count("Left to Compose") == 1
+    assert "Left to Compose" not in cluster.cli("down").stderr
     assert containers(cluster.name) == [app]
     assert "node 1" in cluster.cli("tail", "--run", "latest", "--node", nodes[1], "--plain").stdout
     cluster.compose("down")

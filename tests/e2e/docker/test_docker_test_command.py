@@ -81,6 +81,11 @@ def test_a_token_that_leaves_before_the_write_fails_and_the_other_commands_show_
     assert "of the last `votesync test`" in votesync(project, "tail", "--no-follow", code=None).stderr
 
 
+def test_a_file_past_a_limit_is_refused_without_asking_compose(project):
+    edit(project / "compose.yml", "services:", f'x-deep: "{"${A:-" * 60}{"}" * 60}"\nunknown_to_compose: 1\nservices:')
+    assert "nested more than 50 levels" in votesync(project, "up", "--dry-run", code=2).stderr
+
+
 def test_a_hang_shows_the_line_at_which_the_nodes_wait(project):
     edit(project / "node.py", LAST_STEP, "    turn == 1 or pass_token()\ntime")
     said = votesync(project, "test", "--messages", "16", code=1).stdout

@@ -339,29 +339,6 @@ def test_a_node_that_sets_the_file_up_and_waits_by_crashing_is_doubted_by_chaos_
     assert "(KeyError: 'key')" in votesync(directory, "verify", code=3).stdout
 
 
-@pytest.mark.parametrize(
-    ("text", "is_mentioned"),
-    [
-        pytest.param("110", True, id="a value"),
-        pytest.param("Container 0 \nMensagem: client 0 time: 1 - message: 1\n", False, id="the assignment's format"),
-    ],
-)
-def test_a_node_that_reads_the_file_which_fresh_has_emptied_may_need_its_old_content(make_project, text, is_mentioned):
-    def let_nodes_begin():
-        until(
-            lambda: len(tracers := list_tracers(directory.name)) == 4 and all(tracers), "both nodes and their inits are traced"
-        )
-        (directory / "data/next").write_text(f"open('value').read(); open('value', 'a').write({text!r}); exit()", "utf-8")
-        (directory / "data/next").rename(directory / "data/do")
-
-    directory = make_project(WAITING_NODE, STYLE="both nodes run it")
-    with ThreadPoolExecutor(1) as pool:
-        beginning = pool.submit(let_nodes_begin)
-        said = votesync(directory, "chaos", "--kinds", "slow", "--fresh", "--for", "120s", code=None).stderr
-    beginning.result()
-    assert ("A node read data/value while it was still empty. Its old content is in" in said) is is_mentioned
-
-
 def test_a_bank_that_reads_before_its_lock_loses_an_update(make_project):
     verdict = run_slow_test(make_project(BANK, STYLE="reads early"), 1)
     assert verdict["reason"] == "lost-update"

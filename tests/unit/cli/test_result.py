@@ -53,8 +53,8 @@ def test_status_fails_without_a_healthy_majority():
     assert status.status_table("p", (node(0), lost)).exit_code == 1, "a half is no majority"
 
 
-@pytest.mark.parametrize(("state", "command"), [("exited", "up"), ("absent", "up"), ("running", "recover")])
-def test_status_suggests_recover_only_if_no_node_can_simply_be_started(state, command):
+@pytest.mark.parametrize(("state", "command"), [("exited", "up"), ("absent", "up"), ("running", "restart all")])
+def test_status_suggests_no_recovery_for_nodes_that_are_stopped_or_silent(state, command):
     nodes = [NodeStatus(f"cluster_sync_{number + 1}", number, state, None, "no answer") for number in range(3)]
     assert f"`votesync {command}`" in status.status_table("p", nodes).page[-1]
 

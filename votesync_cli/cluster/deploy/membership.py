@@ -7,7 +7,6 @@ change.
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
-from node_runtime.errors import RECOVER_HINT
 from votesync_cli.cluster.engines.base import Engine, NodeStatus
 from votesync_cli.cluster.engines.node_report import decode_report
 from votesync_cli.cluster.engines.node_status import query_node_statuses
@@ -158,7 +157,7 @@ def _explain_timeout(engine: Engine, project: ComposeProject, progress: str, ref
     if any(node.faults for node in query_node_statuses(engine, project, 1.0)):
         hint = f"Injected faults may be the cause: see {format_command('fault list')}, and end them. {hint}"
     if not has_leader:
-        hint += f" {add_project_flags(RECOVER_HINT)}"
+        hint += f" See {format_command('status')}."
         refusal = refusal or "no leader answers"
     reason = f" ({add_project_flags(refusal.rstrip('.'))})" if refusal else ""
     return TimedOut(f"The change of members is not complete: {progress or 'waiting for a leader'}{reason}.", hint)

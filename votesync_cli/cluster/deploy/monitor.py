@@ -5,7 +5,6 @@ import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from node_runtime.errors import RECOVER_HINT
 from votesync_cli.cluster.deploy.exits import check_services, explain_timeout
 from votesync_cli.cluster.deploy.fault_hints import prepend_fault_hint
 from votesync_cli.cluster.deploy.plan import Operation, order_start
@@ -20,7 +19,7 @@ from votesync_cli.cluster.project.node_kinds import names_runtime
 from votesync_cli.cluster.project.services import ComposeProject
 from votesync_cli.cluster.project.spec import parse_node_service_name
 from votesync_cli.errors import CheckFailed, TimedOut
-from votesync_cli.output.advice import add_project_flags, format_command, format_retry, format_up_option
+from votesync_cli.output.advice import format_command, format_retry, format_up_option
 from votesync_cli.output.progress import Phase, ProgressStep, print_note, print_warning, report_activity, report_step
 
 _SHORTEST_PAUSE = 0.1  # seconds between two polls
@@ -224,8 +223,6 @@ class StartMonitor:
             )
         if unmet.condition == "health":
             hint += f" If a directory was deleted or replaced under running nodes, run {format_command('restart all')}."
-        if all(node.report.leader is None for node in nodes):
-            hint += f" {add_project_flags(RECOVER_HINT)}"
         return hint
 
     def _list_finished(self, nodes: Sequence[NodeStatus]) -> list[NodeStatus]:

@@ -18,7 +18,7 @@ from votesync_cli.verify.readers.reader import BlockBatch, read_blocks
 from votesync_cli.verify.rules.check import Evidence
 from votesync_cli.verify.verdict import CheckedFile, Verdict
 
-_WAS_EMPTY = "It was empty before, too. If an earlier --fresh has emptied it, put its old content back."
+_WAS_EMPTY = "It was empty before, too. If an earlier --fresh has emptied it, put it back from a folder `old-…` in `.votesync`."
 
 
 def describe_older_lines(report: CheckedFile, run_evidence: RunEvidence, evidence: Evidence) -> str:

@@ -10,7 +10,7 @@ from node_runtime.protocol.layout import SHARED_DIR_NAME
 from votesync_cli.cluster.project.declared_file import advise_on_shell_value
 from votesync_cli.cluster.project.file_advice import advise_on_declaring, advise_on_naming, list_shared_files
 from votesync_cli.cluster.project.project_files import HISTORY_DIR
-from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, ComposeProject, describe_other_services
+from votesync_cli.cluster.project.services import DECLARE_CLIENT_HINT, ComposeProject
 from votesync_cli.evidence.runs import store
 from votesync_cli.output.advice import format_command, format_command_line, quote_word
 from votesync_cli.result import shorten_path
@@ -36,8 +36,8 @@ def advise_on_missing_output(project: ComposeProject, *, is_running: bool) -> st
         return f"It appears with the first message: run {format_command('up')}, and then {format_command('send hello')}."
     hint = f"If the nodes say that they have written, {advise_on_writing(project)}"
     if project.leaves_clients_to_compose:
-        others = describe_other_services(project.other_services)
-        hint = f"{format_command('up')} starts no client here. {others} {DECLARE_CLIENT_HINT}\n{hint}"
+        others = ", ".join(project.other_services)
+        hint = f"{format_command('up')} starts no client here, and does not start {others}. {DECLARE_CLIENT_HINT}\n{hint}"
     if project.node_kind.is_hand_written and not project.declared_file:
         hint += f"\n{advise_on_naming(project.output.parent, project.directory)}"
     if project.node_kind.is_hand_written:

@@ -8,7 +8,6 @@ from functools import partial
 from time import time_ns
 from typing import cast
 
-from node_runtime.errors import RECOVER_HINT
 from node_runtime.load.replies import Reply
 from node_runtime.load.sender import LineBatch, SendJob, new_session_name
 from votesync_cli.cluster.engines.context import open_project
@@ -19,7 +18,7 @@ from votesync_cli.operations.sending.account import RepeatedOptions, SendAccount
 from votesync_cli.operations.sending.input_lines import ArgumentLines, InputLines
 from votesync_cli.operations.sending.routes import ProjectRoute, Route
 from votesync_cli.operations.sending.stop_signals import StopRequest
-from votesync_cli.output.advice import add_project_flags, format_command_line
+from votesync_cli.output.advice import add_project_flags, format_command, format_command_line
 from votesync_cli.output.progress import print_note, print_progress
 from votesync_cli.output.streams import has_dropped_output
 from votesync_cli.result import CommandResult, plural
@@ -125,7 +124,7 @@ def describe_replies(replies: Sequence[Reply], before: int = 0, encoding: str = 
     if any("byte" in ack for ack in acks):
         errors.append("Name the encoding of the text, for example --encoding cp1252 (Windows) or latin-1.")
     if any(ack.get("code") == "no_quorum" and "hint" not in ack for ack in acks):  # a hint names the nodes that can come back
-        errors.append(add_project_flags(RECOVER_HINT))
+        errors.append(f"On the cluster's machine, see {format_command('status')}.")
     return CommandResult(written, acks, 1 if errors else 0, tuple(errors))
 
 
@@ -159,5 +158,4 @@ def _describe_position(ack: Reply) -> str:
 def _describe_failure(ack: Reply) -> str:
     code = "" if ack.get("code", "unknown") == "unknown" else f" ({ack['code']})"
     reason = str(ack.get("error", "no reason given"))
-    reason = reason.removesuffix(f". {RECOVER_HINT}")  # `describe_replies` prints the hint once
     return f"not acknowledged{code}: {add_project_flags(reason)}"

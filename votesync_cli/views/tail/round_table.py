@@ -33,7 +33,6 @@ MAX_MESSAGE_LINES = 3
 UNIX_MICROSECONDS = range(10**15, 5 * 10**15)  # timestamps from 2001 to 2128; others are shown as numbers
 MIN_SHORTENED_NAME = 6  # characters of a long client name that are worth showing
 PIPED_WIDTH_STEP = 40  # columns by which a piped table grows at least, so that few long messages need a new one
-PERMISSION_LABEL = " the permission, one node at a time "  # in the top border, since the column has no room for it
 
 MessageReader = Callable[[RoundView], Sequence[Block] | None]  # None: their lines have another form
 
@@ -85,13 +84,10 @@ class MessageTable:
         with self._console.capture() as capture:
             self._console.print(table, crop=False)
         top_border, *body, self._bottom_border = capture.get().removesuffix("\n").split("\n")
-        widths = [column_width + 2 for column_width in self._widths.values()]
         if is_new:
             self._lines_since_header = 0
-            if not is_from_file:
-                start = widths[0] + widths[1] + 3  # of the column "Writer", after three borders
-                top_border = top_border[:start] + PERMISSION_LABEL + top_border[start + len(PERMISSION_LABEL) :]
         else:
+            widths = [column_width + 2 for column_width in self._widths.values()]
             top_border = box.HEAVY_HEAD.substitute(self._console.options).get_row(widths, "row")
         self._lines_since_header += 1 + len(body)
         return [*lines, top_border, *body]

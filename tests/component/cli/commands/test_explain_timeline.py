@@ -172,6 +172,11 @@ def test_a_range_of_rounds_can_be_selected(run, rounds, kept):
     assert rounds_drawn("--run", run, "--rounds", rounds) == kept
 
 
+@pytest.mark.parametrize("words", [("timeline", "--svg"), ("timeline", "--html"), ("report", "--markdown")])
+def test_a_directory_is_refused_as_the_file_to_write(run, words):
+    assert ". is a directory" in votesync(*words, ".", "--run", run, code=2).stderr
+
+
 def test_the_last_rounds_can_be_selected(run):
     assert rounds_drawn("--run", run, "-n", 2) == {4, 6}
     votesync("timeline", "--run", run, "-n", 0, code=2)

@@ -187,7 +187,7 @@ def test_a_missing_file_is_first_put_down_to_clients_that_up_does_not_start(lab)
     lab.project.file.write_text(COMPOSE.replace(", x-votesync: {role: client}", ""), "utf-8")
     del lab.services["client0"]
     said = lab.run("verify", code=3)
-    assert "`votesync up` starts no client here. Left to Compose, as neither node nor client: client0. To include" in said
+    assert "`votesync up` starts no client here, and does not start client0. To include" in said
 
 
 @EACH_COMMAND

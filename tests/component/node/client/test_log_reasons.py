@@ -44,7 +44,6 @@ async def test_a_handler_warns_again_when_the_reason_changes(tmp_path, monkeypat
     async with start_node(ours, ours) as node:
         node.leader = False
         await expect_warning("majority")
-        assert list_warnings()[-1].endswith("`votesync recover`.")
         node.leader = True
         await eventually(lambda: texts(node) == ["record"])
         await asyncio.to_thread(handler.close)

@@ -7,7 +7,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node_runtime.errors import RECOVER_HINT
 from node_runtime.load.lines import LineSplitter
 from node_runtime.load.replies import SendFailure
 from node_runtime.load.sender import LineBatch, SendJob
@@ -22,9 +21,9 @@ NEW = SendJob("s", is_new=True)
 NO_ACK = SendFailure("s", "unknown", "no ack", 1)
 
 
-def test_the_hint_of_a_node_without_a_majority_is_printed_once():
-    refused = {"ok": False, "session": "a", "code": "no_quorum", "error": f"no majority. {RECOVER_HINT}"}
-    assert "\n".join(describe_replies([refused, refused]).errors).count("votesync recover") == 1
+def test_the_hint_on_a_node_without_a_majority_is_printed_once():
+    refused = {"ok": False, "session": "a", "code": "no_quorum", "error": "no majority"}
+    assert "\n".join(describe_replies([refused, refused]).errors).count("votesync status") == 1
 
 
 class Source:

@@ -60,7 +60,8 @@ def test_a_working_majority_needs_no_advice(state):
         (("held", "exited", "exited"), ["start 1 2", "fault timeout NODE", "fault heal hold"]),
         (("exited", "exited", "exited"), ["up"]),
         (("lonely", "absent", "exited"), ["up"]),
-        (("lonely", "silent", "silent"), ["recover"]),
+        (("lonely", "silent", "silent"), ["restart all"]),
+        (("silent", "silent", "silent"), ["restart all"]),
         (("lonely", "lonely", "lonely"), ["recover"]),
     ],
 )
@@ -101,7 +102,7 @@ def test_no_start_is_advised_for_a_node_whose_host_has_a_problem():
 
 def test_recover_is_never_advised_while_a_command_can_undo_the_outage():
     for states in product(STATES, repeat=3):
-        if {"cut off", "exited", "paused"} & set(states):
+        if {"cut off", "exited", "paused", "silent"} & set(states):
             assert "recover" not in list_advised_commands(*states), states
 
 

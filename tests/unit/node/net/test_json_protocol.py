@@ -248,7 +248,7 @@ def test_invariant_57_hello_is_answered_once_a_majority_has_confirmed_it():
     gateway.asked[1](None)
     assert gateway.replies[0] == {"ok": True, "session": "c2", "last_seq": 7, "node": 1, "leader": 2, "cluster": "test"}
     assert (gateway.replies[1]["session"], gateway.replies[1]["code"], gateway.replies[1]["retry"]) == ("c3", "no_quorum", True)
-    assert "`votesync recover`" in gateway.replies[1]["error"]
+    assert "recover" not in gateway.replies[1]["error"]
     assert not gateway.handler.is_waiting()
 
 

@@ -5,6 +5,7 @@ from pathlib import Path
 
 from votesync_cli.cluster.engines.docker.tool_output import ToolOutput, query_docker_tool
 from votesync_cli.cluster.project.compose.file import read_project_name
+from votesync_cli.cluster.project.compose.limits import SIMPLIFY_HINT
 from votesync_cli.cluster.project.compose.sources import ComposeSources
 from votesync_cli.cluster.project.compose_reading import (
     QUERY_TIMEOUT,
@@ -31,7 +32,8 @@ def blame_on_refusal(error: ComposeFileError, refusal: UsageError) -> ComposeFil
 
 def explain_with_compose(error: ComposeFileError, sources: ComposeSources, name: str | None) -> ComposeFileError:
     """Return the error of a project that cannot be loaded, with Compose's reason if there is one."""
-    command = find_current_compose() if is_left_to_compose(sources) else ()
+    is_too_large = error.hint == SIMPLIFY_HINT  # Compose has no such limits, and may take minutes
+    command = find_current_compose() if is_left_to_compose(sources) and not is_too_large else ()
     if not command:
         return error
     options = list_compose_options(read_project_name(sources, name), sources.files, is_found=sources.is_found)

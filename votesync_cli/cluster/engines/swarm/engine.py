@@ -14,7 +14,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from node_runtime.errors import RECOVER_HINT
 from votesync_cli.cluster.engines import log_files
 from votesync_cli.cluster.engines.base import (
     EXITED_STATES,
@@ -54,7 +53,7 @@ from votesync_cli.cluster.project.recovery import generation_of
 from votesync_cli.cluster.project.services import ComposeProject, Service
 from votesync_cli.cluster.project.spec import node_service_name
 from votesync_cli.errors import CommandFailed, EnvironmentFault, VotesyncError
-from votesync_cli.output.advice import ProjectFlags, add_project_flags, format_command, format_retry
+from votesync_cli.output.advice import ProjectFlags, advise_on_lost_majority, format_command, format_retry
 from votesync_cli.output.progress import print_note, print_warning
 from votesync_cli.result import plural
 from votesync_cli.support.debug_log import suppress_and_log
@@ -156,7 +155,7 @@ class SwarmEngine(Engine, RemoteHosts):
         rest = f"is left: {left} of {plural(len(project.nodes), 'node')}. Bring the host back, and {outcome}."
         if is_majority(left, len(project.nodes)):
             return f"A majority {rest} {self._advise_replacement(project, lost, nodes)}"
-        return f"No majority {rest} {add_project_flags(RECOVER_HINT)}"
+        return f"No majority {rest} {advise_on_lost_majority()}"
 
     def _advise_replacement(self, project: ComposeProject, lost: ServiceState, nodes: Sequence[ServiceState]) -> str:
         """Return how to continue without a node's journal. A replacement needs a majority that runs."""

@@ -272,7 +272,7 @@ def _build_project(
     # Beside an obstacle, these notes would bury the reason why votesync cannot start the services.
     ignored = [] if start_obstacle else list_ignored_parts(source, name, sources.directory, services, roles.others)
     services.sort(key=lambda service: (_ROLES.index(service.role), service.id))
-    notes, start_notes = list_notes(services, roles.others, roles.dependencies, ignored, roles.declared_file)
+    notes, start_notes = list_notes(services, roles.others, ignored, roles.declared_file)
     if environment.get(OUTPUT_VARIABLE) and not roles.declared_file:
         notes.append(IGNORED_NOTE)
     return ComposeProject(

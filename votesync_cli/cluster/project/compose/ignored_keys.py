@@ -56,7 +56,8 @@ def _ignored_inside(value: Any, path: KeyPath) -> Iterator[tuple[KeyPath, str]]:
             if key in _INNER_KEYS[name]:
                 yield from _ignored_inside(item, (*path, key))
             elif not key.startswith("x-"):
-                yield (*path, key), f"votesync ignores `{name}.{key}`."
+                is_built = name == "build"
+                yield (*path, key), f"`build.{key}` needs Compose 2." if is_built else f"votesync ignores `{name}.{key}`."
 
 
 def _ignored_mount_options(volumes: Any) -> Iterator[tuple[KeyPath, str]]:

@@ -9,9 +9,8 @@ from votesync_cli.cluster.project.compose.differing_mounts import describe_diffe
 from votesync_cli.cluster.project.compose.document import ComposeDocument
 from votesync_cli.cluster.project.compose.ignored_keys import notes_on_service
 from votesync_cli.cluster.project.compose.validation import unknown_variables
-from votesync_cli.cluster.project.dependencies import DependencyGraph
 from votesync_cli.cluster.project.node_source import read_source
-from votesync_cli.cluster.project.services import Service, describe_other_services
+from votesync_cli.cluster.project.services import Service
 
 # Top-level keys that have an effect only on the services that name their entries.
 _RESOURCE_KEYS = frozenset({"configs", "models", "networks", "secrets", "volumes"})
@@ -25,7 +24,7 @@ def list_ignored_parts(
 
 
 def list_notes(
-    services: Sequence[Service], others: Sequence[str], graph: DependencyGraph, ignored: Sequence[str], file: Path | None
+    services: Sequence[Service], others: Sequence[str], ignored: Sequence[str], file: Path | None
 ) -> tuple[list[str], list[str]]:
     """Return all notes on a project, and those of them that do not apply if Compose creates the containers.
 
@@ -34,11 +33,9 @@ def list_notes(
     dependencies = list(_notes_on_dependencies(services, others))
     role_note = describe_assumed_roles(services, file)
     if not role_note:
-        return [*dependencies, *ignored, describe_other_services(others)], list(ignored)
-    needed = graph.list_needed([service.name for service in services])  # with assumed roles, Compose starts these
-    others_note = describe_other_services([name for name in others if name not in needed])
+        return [*dependencies, *ignored], list(ignored)
     doubts = [*describe_differing_mounts(() if file else services), *describe_repeated_ids(services)]
-    return [role_note, *doubts, *dependencies, *ignored, others_note], [*dependencies, *ignored]
+    return [role_note, *doubts, *dependencies, *ignored], [*dependencies, *ignored]
 
 
 def _notes_on_dependencies(services: Sequence[Service], others: Iterable[str]) -> Iterator[str]:

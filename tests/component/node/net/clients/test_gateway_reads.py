@@ -98,7 +98,7 @@ async def test_a_following_reader_gets_new_messages_and_learns_that_its_node_is_
         while (reply := await client.receive())["ok"]:
             pass
         assert (reply["code"], reply["retry"]) == ("no_quorum", True)
-        assert "`votesync recover`" in reply["error"]
+        assert "recover" not in reply["error"]
         assert not node.gateway.readers.streams
 
 

@@ -16,8 +16,6 @@ from votesync_cli.cluster.project.compose.sources import ComposeSources
 from votesync_cli.cluster.project.spec import ClusterSpec
 from votesync_cli.errors import ComposeFileError, UsageError
 
-LEFT = "Left to Compose, as neither node nor client: app."
-
 # Each is valid for Compose, and would be refused, or get a note, in a node.
 OTHERS = {
     "plain": {"image": "x", "command": "python app.py | tee log"},
@@ -48,7 +46,7 @@ def read(directory, services=None, **top_level):
 @pytest.mark.parametrize("app", OTHERS.values(), ids=OTHERS)
 def test_another_service_adds_one_note_and_changes_nothing_else(tmp_path, app):
     project = read(tmp_path, {"app": app}, volumes={"db": {}}, networks={"back": {}})
-    assert project == replace(read(tmp_path), other_services=("app",), notes=(LEFT,))
+    assert project == replace(read(tmp_path), other_services=("app",))
 
 
 VALUES = st.recursive(
@@ -84,7 +82,6 @@ def test_what_concerns_the_cluster_still_gets_its_note(tmp_path):
         "votesync does not wait for app.",
         "votesync ignores `networks`.",
         "the variable DIGIT is not set, so it is empty.",
-        "app.",
     ]
 
 
