@@ -34,7 +34,8 @@ QUICK_SUITES := unit scenarios
 SLOW_SUITES := released simulation component e2e
 SUITES := $(QUICK_SUITES) $(SLOW_SUITES)
 # What `make long` runs. Each is a target with its variables.
-LONG := long-tests 'tours WHOLE=1' docker-suite solutions crashes sim verdicts 'mutants QUICK=1' 'fuzz SECONDS=10' 'soak SECONDS=600'
+LONG := long-tests large-clusters 'tours WHOLE=1' docker-suite solutions crashes sim verdicts 'mutants QUICK=1' 'fuzz SECONDS=10' 'soak SECONDS=600'
+LARGE_CLUSTERS := tests/e2e/docker/test_docker_sizes.py
 PYTEST := $(BIN)/python -m pytest
 # Tests of real processes mostly wait: four of them keep two cores busy. Quick tests are handed out in piles.
 WORKERS = $(if $(filter released component e2e long-tests,$@),--numprocesses 4 --dist loadgroup,--numprocesses 2 --dist worksteal)
@@ -44,7 +45,7 @@ JOBS ?= 2
 BENCH ?= all
 MARKS ?= not long
 
-.PHONY: help venv demo check $(CHECKS) types-linux types-darwin scripts test smoke test-rest $(SUITES) tours long long-tests docker-suite solutions crashes sim sim-long verdicts mutants cli-mutants fuzz soak docs python-api configuration pictures bench clean
+.PHONY: help venv demo check $(CHECKS) types-linux types-darwin scripts test smoke test-rest $(SUITES) tours long long-tests large-clusters docker-suite solutions crashes sim sim-long verdicts mutants cli-mutants fuzz soak docs python-api configuration pictures bench clean
 
 help: ## List the targets
 	@awk -F ':.*## ' '/^##@/ { printf "\n%s\n", substr($$0, 5) } /^[a-z0-9-]+:.*## / { printf "  make %-14s%s\n", $$1, $$2 }' \
@@ -140,7 +141,10 @@ $(SERVERS): $(TESTS) requirements-servers.txt
 	@touch $@
 
 long-tests: $(SERVERS) ## Run the tests marked as long
-	$(PYTEST) tests -m long --ignore tests/e2e/faults $(WORKERS)
+	$(PYTEST) tests -m long --ignore tests/e2e/faults --ignore $(LARGE_CLUSTERS) $(WORKERS)
+
+large-clusters: $(TESTS) ## Start 32 and 64 nodes on Docker, which leave no room for another test
+	$(PYTEST) $(LARGE_CLUSTERS) -m long
 
 docker-suite: $(TESTS) ## Run all Docker tests as an ordinary user on a current Docker, or on another engine: ON=podman
 	@$(BIN)/python -m tests.engines suite $(or $(ON),docker)

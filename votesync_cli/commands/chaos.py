@@ -99,9 +99,8 @@ def chaos(
         finding = excuse_failure(on_run(Code.CRASH, "a node crashed while the project was started"), error.test)
         option = " --fresh" if fresh and not error.test.crash_remedy else ""
         again = format_command_line(f"chaos {settings.format_options()}{option}")
-        conclusion = decide(
-            [finding], [Question.RUNS], {finding.code.step: format_next_step("Correct that, and test again:", again)}
-        )
+        step = format_next_step("Correct that, and test again:", again)
+        conclusion = decide([finding], [Question.RUNS], {finding.code.step: step})
         return CommandResult(conclusion.page, [conclusion.to_json()], conclusion.result.exit_code)
 
 

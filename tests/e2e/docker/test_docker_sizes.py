@@ -3,7 +3,6 @@
 import pytest
 
 
-@pytest.mark.xdist_group("sizes")  # two large clusters at a time would need more than two cores
 @pytest.mark.parametrize("nodes", [1, *(pytest.param(count, marks=pytest.mark.long) for count in (32, 64))])
 def test_up_tail_and_verify(make_cluster, nodes):
     cluster = make_cluster(f"size{nodes}")
