@@ -70,6 +70,7 @@ class Sequence:
         self.inherited = []  # the messages that the file had when votesync last created all nodes
         self.lost_runs = {None}  # whose logs Compose has removed
         self.run = None
+        self.is_ended_by_compose = False  # it has removed running nodes, so their end is unknown
         self.is_idle = False  # all nodes were started by votesync, and have not written since
         self.was_killed = False
         self.has_lost_messages = False
@@ -151,6 +152,8 @@ class Sequence:
         is_new = step in ("edit", "fresh") or (step in STARTS and before == "removed")
         if is_new:
             self.inherited = [message.text for message in self.messages]
+        if (before, self.state) != ("removed", "removed"):
+            self.is_ended_by_compose = step == "compose-down" and before != "stopped"
         if step == "compose":
             self.run = None
         elif step in STARTS and (is_new or self.run):
@@ -186,12 +189,14 @@ class Sequence:
         if self.has_own_nodes:
             is_recorded = self.lost_runs.isdisjoint(message.run for message in self.messages)
             said = self.cli("verify", "--engine", self.engine, code=None)
-            assert re.findall("FAIL|probably not", said) == []
+            assert "FAIL" not in said, said
+            assert said.count("probably not") == self.is_ended_by_compose, said
+            assert ("by something other than votesync" in said) == self.is_ended_by_compose, said
             lacks_only_count = "INCONCLUSIVE: the clients have finished, but the nodes may hang" in said
             assert "PASS: " in said or lacks_only_count or self.is_idle or not (is_recorded and self.state == "running")
         else:
             said = self.cli("verify", "--engine", self.engine, code=3 if self.state == "stopped" else 0)
-        if self.is_idle is False or (self.is_idle and self.run):
+        if self.is_idle is False or (self.is_idle and self.run and not self.is_ended_by_compose):
             assert ("have written none of the file" in said) == self.is_idle
         assert "send hello" not in said, "test messages do not belong in an operator's log"
         assert not re.search("lacks|twice, at|missing or", said)
