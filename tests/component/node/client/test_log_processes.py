@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import os
 import shutil
 import socket
 import sys
@@ -234,13 +235,14 @@ async def test_a_blocking_log_speaks_tls_and_names_wrong_credentials(tmp_path, m
     assert texts_of_node(node) == messages
 
 
-def test_the_lookup_needs_no_sys_executable_and_runs_no_file_of_the_project(cluster, monkeypatch):
-    monkeypatch.setattr(sys, "executable", shutil.which("false"))
+@pytest.mark.parametrize("executable", [shutil.which("false"), os.path.realpath(sys.executable)], ids=["uwsgi", "pyuwsgi"])
+def test_the_lookup_needs_no_sys_executable_and_runs_no_file_of_the_project(cluster, monkeypatch, executable):
+    monkeypatch.setattr(sys, "executable", executable)
     monkeypatch.setattr(places, "_read_local_engine_state", lambda _: None)  # as for a cluster on Docker
     for module in ("secrets", "json"):
         (cluster.directory / f"{module}.py").write_text("raise SystemExit('a file of the project ran')")
     try:
-        assert places.locate(cluster.directory).output == cluster.output
+        assert places.locate(cluster.directory).history == cluster.output.with_name("history")
     finally:
         for module in ("secrets", "json"):
             (cluster.directory / f"{module}.py").unlink()

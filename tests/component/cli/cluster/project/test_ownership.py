@@ -159,7 +159,7 @@ def test_the_library_does_not_find_the_original_s_nodes_through_a_link(lab):
     state.parent.mkdir(parents=True)
     record = {"role": "node", "command": ["python", "-m", "node_runtime", "node"], "environment": variables}
     state.write_text(json.dumps({"records": {"cluster_sync_1": record}}))
-    assert locate(lab).output == lab / "shared_data/output.txt"
+    assert locate(lab).history == lab / "shared_data/history"
     with pytest.raises(NoClusterError, match="belongs to the project"):
         locate(copy(lab))
 
