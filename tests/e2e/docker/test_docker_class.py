@@ -99,7 +99,7 @@ def test_a_project_is_judged_by_its_own_run(tmp_path, submit):
     assert "Every message, once? Yes: 2 messages, 1 from each of 2 clients, as expected." in feedback
     assert table["keeps_running"] == {"Inês Sá": "yes", "al": "no", "cy": ""}
     assert "error 42" in (tmp_path / "results/al/transcript.txt").read_text("utf-8")
-    assert "PASS: " not in feedback
+    assert feedback.count("PASS: ") == 1
     assert (tmp_path / "results/Inês Sá/output.txt").read_text("utf-8") == FIRST + END + SECOND + END
     assert (original / "shared_data/output.txt").read_text("utf-8") == FIRST + SECOND + END
     assert not (original / ".votesync").exists()

@@ -36,11 +36,9 @@ def cluster(three):
     return three
 
 
-def test_the_first_up_suggests_a_command_that_explains_the_permission(make_cluster):
-    cluster = make_cluster("explained", 3)
-    (words,) = re.findall(r"votesync (explain \S+)", cluster.cli(*UP).stdout)
-    cluster.cli("wait")
-    assert "permission" in cluster.cli(*words.split()).stdout
+def test_the_first_up_suggests_three_commands(make_cluster):
+    said = make_cluster("suggested", 3).cli(*UP).stdout
+    assert re.findall(r"\n  votesync (\w+)", said) == ["tail", "verify", "down"]
 
 
 def test_the_first_up_without_clients_suggests_a_command_that_writes_a_message(make_cluster):
