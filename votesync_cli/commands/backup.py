@@ -12,6 +12,7 @@ from node_runtime.protocol.layout import STATE_DIR_NAME
 from votesync_cli.cluster.engines.cluster_id import is_separate, read_cluster_id
 from votesync_cli.cluster.engines.context import compose_sources, open_engine, read_project
 from votesync_cli.cluster.engines.selection import REMOTE_ENGINES, exists_on_engine
+from votesync_cli.cluster.project.ignore_file import exclude_saved_files
 from votesync_cli.cluster.project.journals import timestamp
 from votesync_cli.cluster.project.project_files import translate_os_errors
 from votesync_cli.cluster.project.recovery import generation_hint
@@ -57,6 +58,8 @@ def backup(global_options: GlobalOptions, target: TargetArgument = ".") -> Comma
     path = Path(target)
     if os.path.isdir(path) or target.endswith(("/", os.sep)):
         path /= f"{project.name}-{timestamp()}.tar.gz"
+    elif os.path.isdir(path.parent):
+        exclude_saved_files(project, path)
     if not os.path.isdir(path.parent):
         raise UsageError(f"There is no directory {path.parent}.", "Create it, or name another one.")
     with treat_termination_as_interrupt(), open_engine(global_options, project) as engine:

@@ -27,6 +27,7 @@ from votesync_cli.evidence.votelog.recording import Recording, list_commanded_do
 from votesync_cli.global_options import GlobalOptions
 from votesync_cli.operations.next_steps import Request
 from votesync_cli.operations.run_outcome import conclude_run
+from votesync_cli.operations.saved_pages import exclude_pages
 from votesync_cli.operations.stale_copy import HostsFile, check_hosts_file
 from votesync_cli.operations.verification import CheckOptions, check_run
 from votesync_cli.output.advice import format_command
@@ -72,6 +73,7 @@ def report(
       votesync report
       votesync report --run latest    the last recorded run
     """
+    exclude_pages(global_options, html, markdown)
     overrides = EvidenceOverrides(history, votes).validated()
     run = run or (None if history or votes else find_test_run(global_options))
     subject = find_evidence_source(global_options, run, needs_votes=votes is None, gives_verdict=True)

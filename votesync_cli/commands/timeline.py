@@ -19,6 +19,7 @@ from votesync_cli.evidence.votelog.log_index import VoteLogIndex
 from votesync_cli.evidence.votelog.recording import Recording
 from votesync_cli.evidence.votelog.rounds import MAX_LOST_ROUNDS
 from votesync_cli.global_options import GlobalOptions
+from votesync_cli.operations.saved_pages import exclude_pages
 from votesync_cli.output.advice import format_command_line
 from votesync_cli.output.progress import print_progress
 from votesync_cli.support.debug_log import log_suppressed_error
@@ -74,6 +75,7 @@ def timeline(
       votesync timeline --html .votesync/run.html    a page to zoom and filter
     """
     scope = _parse_scope(rounds, last)._replace(clients=clients)
+    exclude_pages(global_options, html, svg, shiviz)
     overrides = EvidenceOverrides(history, votes).validated()
     run = run or (None if history or votes else find_test_run(global_options))
     subject = find_evidence_source(global_options, run, needs_votes=votes is None)

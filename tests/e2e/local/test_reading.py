@@ -233,6 +233,18 @@ def test_a_saved_page_has_only_the_messages_of_its_rounds(make_cluster):
     assert "not for the page" not in page
 
 
+def test_what_is_saved_of_a_private_log_is_listed_once_in_both_ignore_files(make_cluster):
+    cluster = make_cluster("named", 1)
+    cluster.cli("up", "--engine", "local", "--nodes", "1", "--clients", "0")
+    cluster.cli("send", "private")
+    commands = ["timeline --html run.html", "timeline --svg run.svg", "report --markdown run.md", "backup monday.tar.gz"]
+    for command in *commands, commands[0], "timeline --html .votesync/run.html":
+        cluster.cli(*command.split())
+    for name in ".gitignore", ".dockerignore":
+        lines = (cluster.directory / name).read_text("utf-8").splitlines()
+        assert lines[-4:] == ["run.html", "run.svg", "run.md", "monday.tar.gz"]
+
+
 def test_a_file_that_was_cut_after_a_clean_stop_is_not_read(make_cluster):
     cluster = start(make_cluster("cut", 1))
     cluster.cli("send", "paid")
