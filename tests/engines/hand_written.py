@@ -419,7 +419,7 @@ def test_a_job_is_built_like_a_node_named_after_an_edit_and_removed_by_down(proj
     assert "Everything is up to date" in project.cli(*UP).stdout
     project.edit("compose.yml", "test ! -e", "test -e")
     assert "The job job was edited" in project.cli(*UP).stdout
-    project.cli("down")
+    assert "Left to Compose" not in project.cli("down").stderr
     assert containers("lab") == networks("lab") == []
 
 
