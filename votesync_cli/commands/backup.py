@@ -58,7 +58,7 @@ def backup(global_options: GlobalOptions, target: TargetArgument = ".") -> Comma
     path = Path(target)
     if os.path.isdir(path) or target.endswith(("/", os.sep)):
         path /= f"{project.name}-{timestamp()}.tar.gz"
-    elif os.path.isdir(path.parent):
+    elif os.path.isdir(path.parent) and not os.path.lexists(path):  # an existing file is the user's, and is refused
         exclude_saved_files(project, path)
     if not os.path.isdir(path.parent):
         raise UsageError(f"There is no directory {path.parent}.", "Create it, or name another one.")

@@ -245,6 +245,19 @@ def test_what_is_saved_of_a_private_log_is_listed_once_in_both_ignore_files(make
         assert lines[-4:] == ["run.html", "run.svg", "run.md", "monday.tar.gz"]
 
 
+def test_saving_hides_no_file_that_a_build_needs_and_uses_the_ignore_file_that_buildkit_prefers(make_cluster):
+    cluster = make_cluster("needed", 1)
+    cluster.cli("up", "--engine", "local", "--nodes", "1", "--clients", "0")
+    cluster.cli("send", "private")
+    for name, text in {"Dockerfile": "FROM x\nCOPY site.html /\n", "Dockerfile.dockerignore": "", "app.py": "pass"}.items():
+        (cluster.directory / name).write_text(text, "utf-8")
+    cluster.cli("timeline", "--html", "site.html", "--svg", "run.svg")
+    cluster.cli("backup", "app.py", code=2)
+    assert (cluster.directory / "Dockerfile.dockerignore").read_text("utf-8") == "run.svg\n"
+    assert (cluster.directory / ".dockerignore").read_text("utf-8").splitlines()[-2:] == ["**/?*.votesync", "run.svg"]
+    assert (cluster.directory / ".gitignore").read_text("utf-8").splitlines()[-2:] == ["site.html", "run.svg"]
+
+
 def test_a_file_that_was_cut_after_a_clean_stop_is_not_read(make_cluster):
     cluster = start(make_cluster("cut", 1))
     cluster.cli("send", "paid")
